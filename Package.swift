@@ -11,6 +11,7 @@ let modules: [Module] = [
     .c("Support/C/CZstd", .pure, links: ["zstd"]),
     .c("Support/C/CLZF", .pure, links: ["lzf"]),
     .c("Support/C/CXXHash", .pure, links: ["xxhash"]),
+    .c("Support/C/CText", .pure, links: ["stemmer", "utf8proc"]),
     .c("Support/C/CLinux", .system),
     .c("Support/C/CUring", .system, links: ["uring"]),
     .c("Support/C/COpenSSL", .system, links: ["ssl", "crypto"]),
@@ -47,7 +48,10 @@ let modules: [Module] = [
         "Node/NodeState", .pure, .hot,
         uses: ["Keyspace", "Backlog", "Membership", "Consensus", "RESP", "RDB", "Health", "Options", "CIntrinsics"]),
     .swift("Node/JSON", .pure, .hot, uses: ["NodeState", "CIntrinsics"], isOptimizedInTests: false),
-    .swift("Node/Commands", .pure, .hot, uses: ["JSON", "CIntrinsics", "CLua", "CXXHash"], isOptimizedInTests: false),
+    .swift("Node/Search", .pure, .hot, uses: ["Base", "CIntrinsics", "CText"], isOptimizedInTests: false),
+    .swift(
+        "Node/Commands", .pure, .hot, uses: ["JSON", "Search", "CIntrinsics", "CLua", "CXXHash"],
+        isOptimizedInTests: false),
     .swift("Node/Execution", .pure, .hot, uses: ["Commands", "CLua"]),
 
     .swift("Cluster/Replication", .pure, .hot, uses: ["Execution", "Zstd"]),

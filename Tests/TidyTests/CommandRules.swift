@@ -112,7 +112,7 @@ struct ArgumentSyntax: Equatable {
 enum CommandRules {
     static let groups: Set<String> = [
         "string", "bitmap", "generic", "transactions", "connection", "server", "list", "set", "hash", "sorted-set",
-        "stream", "geo", "hyperloglog", "pubsub", "scripting", "cluster", "a2", "quota", "json",
+        "stream", "geo", "hyperloglog", "pubsub", "scripting", "cluster", "a2", "quota", "json", "search",
     ]
 
     static func problems(of row: CommandRow) -> [String] {

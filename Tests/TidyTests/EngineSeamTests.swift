@@ -34,7 +34,12 @@ import Testing
     }
 
     @Test("Handlers open no drafts, and do not announce how many elements they write")
-    func drafts() { check(Self.draftsByHand, below: "Sources/Node/Commands/", except: Exemptions([:])) }
+    func drafts() {
+        let exemptions = Exemptions([
+            "Sources/Node/Commands/Dispatch/PartitionVisit.swift": "only asks whether a walk runs inside a draft"
+        ])
+        check(Self.draftsByHand, below: "Sources/Node/Commands/", except: exemptions)
+    }
 
     @Test("Only CollectionStorage touches a collection's table")
     func tables() {

@@ -23,7 +23,10 @@ import Testing
     @Test("Outside Dispatch, files of Commands have rows or serve only handlers") func commands() {
         let exemptions = Exemptions([
             "Sources/Node/Commands/Collections/CollectionParts.swift":
-                "the export of RDB files walks collections as DUMP does"
+                "the export of RDB files walks collections as DUMP does",
+            "Sources/Node/Commands/Search/PartitionIndex.swift": "upkeep refreshes the parts that queries use",
+            "Sources/Node/Commands/Search/SearchIndex.swift":
+                "a peer's write to the definitions is read as FT.CREATE's is",
         ])
         report(exemptions.apply(to: SourceTree.swift.flatMap(StructureRules.exportsWithoutRows)))
     }

@@ -100,6 +100,10 @@ import Testing
             "Sources/Node/NodeState/Listening/PartitionListeners.swift": "guarded by the lock of its partition",
             "Sources/Server/Server/Clients/KeyMigrator.swift":
                 "only the thread that has taken an idle connection uses it",
+            "Sources/Node/NodeState/Search/IndexDirectory.swift":
+                "a definition never changes, and a cursor has one holder",
+            "Sources/Node/Commands/Search/SearchIndex.swift": "a definition never changes",
+            "Sources/Node/Commands/Search/QueryCommands.swift": "only the thread that has taken a cursor uses it",
             "Sources/Node/NodeState/Listening/Waiter.swift": "only the thread that has claimed a waiter changes it",
             "Sources/Node/NodeState/Statistics/LoopStatistics.swift":
                 "atomics; only the pointer to them is unknown to the compiler",

@@ -9,6 +9,7 @@
 import A2Backlog
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Consensus
 import A2Execution
 import A2Keyspace
@@ -225,6 +226,8 @@ public final class KeyspaceState {
         partition.pointee.settleWhatIsStable(&context.pointee)
         let moves = partition.pointee.moveTables(bucketsMax: bucketsMax)
         let frees = partition.pointee.freeAbandoned(bucketsMax: bucketsMax)
+        // Indexing may find that a key has expired, as the sweep does.
+        let indexes = sweeps && maintainIndexes(context, bucketsMax: bucketsMax)
         let compacts = partition.pointee.compact(stepsMax: bucketsMax)
         node?.memory.reportArena(partition)
         let prunes = partition.pointee.pruneOrderedNames()
@@ -232,7 +235,14 @@ public final class KeyspaceState {
         rows.age(timeMilliseconds: timeMilliseconds)
         reportMemory()
         let spills = spillExcess(context)
-        return hasExpired || moves || frees || compacts || prunes || spills
+        return hasExpired || moves || frees || indexes || compacts || prunes || spills
+    }
+
+    /// Followers keep their search indexes current too, so that a new owner need not build them.
+    private func maintainIndexes(_ context: UnsafeMutablePointer<ExecutionContext>, bucketsMax: Int) -> Bool {
+        guard let node else { return false }
+        defer { partition.pointee.closeEmptyDraft() }
+        return PartitionVisit(partition: partition, context: context, bucketsMax: bucketsMax).maintainIndexes(on: node)
     }
 
     // MARK: Snapshots

@@ -202,6 +202,7 @@ public final class Node: Sendable {
     /// To be called about ten times a second by one loop.
     public func sample(nowMilliseconds: Int64) {
         statistics.sample(usedBytes: memory.usedAndPeakBytes().used, cluster, process, nowMilliseconds: nowMilliseconds)
+        cluster.indexes.dropIdleCursors(nowMilliseconds: nowMilliseconds, memory)
     }
 
     /// The address that clients are given for this node. `host` is used where no option names one.

@@ -14,6 +14,9 @@ static const unsigned char *const texts[] = {
 #embed "monitoring.txt" suffix(, 0)
     },
     (const unsigned char[]){
+#embed "search.txt" suffix(, 0)
+    },
+    (const unsigned char[]){
 #embed "security.txt" suffix(, 0)
     },
     (const unsigned char[]){

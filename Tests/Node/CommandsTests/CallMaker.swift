@@ -50,7 +50,7 @@ struct CallMaker {
     }
 }
 
-/// One key of each type.
+/// One key of each type, and a search index.
 enum SampleKeys {
     static let types = ["string", "hyperloglog", "list", "set", "hash", "sorted-set", "geo", "stream", "quota", "json"]
 
@@ -68,6 +68,7 @@ enum SampleKeys {
             ["XREADGROUP", "GROUP", "a", content, "COUNT", "1", "STREAMS", stream, ">"],
             ["QUOTASET", prefix + "quota", "100", "60"],
             ["JSON.SET", prefix + "json", "$", #"{"a":[1,"\#(content)",[true]],"b":{"a":0.5}}"#],
+            ["FT.CREATE", prefix + "index", "PREFIX", "1", prefix, "SCHEMA", "a", "TEXT", "1", "NUMERIC"],
         ]
     }
 

@@ -25,43 +25,10 @@ import Testing
         "<", "a", "=~", " ", "[*,*]",
     ]
 
-    private func damaged(_ sample: [UInt8], with pieces: [String], _ random: inout SeededRandom) -> [UInt8] {
-        var bytes = sample
-        for _ in 0..<random.below(4) {
-            let start = random.below(bytes.count + 1)
-            let end = min(start + random.below(3), bytes.count)
-            let other = random.below(bytes.count + 1)
-            let inserted =
-                switch random.below(6) {
-                case 0: [UInt8(random.below(256))]
-                case 1: [UInt8]()
-                case 2: Array(bytes[other...].prefix(random.below(16)))
-                default: Array(random.pick(pieces).utf8)
-                }
-            bytes.replaceSubrange(start..<end, with: inserted)
-        }
-        return bytes
-    }
-
-    /// `round` returns whether its input was accepted.
-    private func fuzz(rounds: Int, _ round: (inout SeededRandom, _ label: String) throws -> Bool) throws {
-        let seed = Search.fuzzerSeed()
-        let deadline = Deadline(seconds: Search.seconds ?? 0)
-        var random = SeededRandom(seed: seed)
-        var count = 0
-        var accepted = 0
-        while count < rounds || !deadline.hasPassed {
-            if try round(&random, "seed \(seed), round \(count)") { accepted += 1 }
-            count += 1
-        }
-        print("documents: seed \(seed), \(accepted) of \(count) inputs accepted")
-        #expect(accepted > count / 10 && accepted < count)
-    }
-
     @Test("The parser agrees with that of configuration files, and reads its own output back")
     func texts() throws {
-        try fuzz(rounds: 4000) { random, label in
-            let text = damaged(Array(random.pick(Self.texts).utf8), with: Self.textPieces, &random)
+        try TextFuzzer.run("documents", rounds: 4000) { random, label in
+            let text = TextFuzzer.damaged(Array(random.pick(Self.texts).utf8), with: Self.textPieces, &random)
             let reference = String(validating: text, as: UTF8.self).flatMap { try? JSONReader.read($0) }
             guard let value = text.withView({ try? ParsedValue(text: $0) }) else {
                 try #require(reference == nil, "\(label): \(String(decoding: text, as: UTF8.self))")
@@ -88,8 +55,8 @@ import Testing
         let writes = [
             ["JSON.DEL"], ["JSON.SET", "[1]"], ["JSON.MERGE", #"{"a":null}"#], ["JSON.ARRINSERT", "3", "1"],
         ]
-        try fuzz(rounds: 1500) { random, label in
-            let path = damaged(Array(random.pick(Self.paths).utf8), with: Self.pathPieces, &random)
+        try TextFuzzer.run("documents", rounds: 1500) { random, label in
+            let path = TextFuzzer.damaged(Array(random.pick(Self.paths).utf8), with: Self.pathPieces, &random)
             _ = harness("JSON.SET", "k", "$", Self.texts[0])
             let before = harness("JSON.GET", "k")
             let key = Array("k".utf8)
@@ -105,8 +72,9 @@ import Testing
     @Test("A damaged packed value is read within its bounds")
     func packedValues() throws {
         let samples = try Self.texts.map { text in try Array(text.utf8).withView { try ParsedValue(text: $0).packed } }
-        try fuzz(rounds: 4000) { random, label in
-            let bytes = damaged(random.pick(samples), with: ["\u{7}", "\u{6}", "\u{7F}", "\0", "é"], &random)
+        try TextFuzzer.run("documents", rounds: 4000) { random, label in
+            let bytes = TextFuzzer.damaged(
+                random.pick(samples), with: ["\u{7}", "\u{6}", "\u{7F}", "\0", "é"], &random)
             return try bytes.withView { bytes in
                 let value = PackedValue(bytes)
                 try #require(value.text.count <= 6 * bytes.count + 4 && value.equals(value), "\(label)")

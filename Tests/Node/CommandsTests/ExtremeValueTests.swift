@@ -35,6 +35,8 @@ import Testing
         case (_, "value") where row.pointee.group.description == "json":
             text = random.pick([random.extremeDecimal(), "[1,{}]", #""a""#, #"{"a":[null]}"#])
         case (_, "number") where row.pointee.group.description == "json": text = random.extremeDecimal()
+        case (_, "index") where row.pointee.group.description == "search": text = "index"
+        case (_, "query"): text = random.pick(["*", "1", "@1:[\(random.extremeDecimal()) \(random.extremeDecimal())]"])
         case (_, "group"), (_, "consumer"): text = random.pick(["a", "a", "a", "b"])
         case (_, "encoding"): text = random.pick(["i1", "u1", "i8", "i63", "u63", "i64"])
         case (_, let name) where isOfStream && (name.hasSuffix("id") || ["start", "end", "threshold"].contains(name)):

@@ -55,6 +55,8 @@ import Testing
             case (_, "partition"): ["\(slot / Slots.perPartition)", "\(StoredUsers.partition)"]
             case (_, "slot"): ["\(slot)"]
             case (_, "path"): ["$", "$..*"]
+            case (_, "index") where row.pointee.group.description == "search": ["app:index", "other:index"]
+            case (_, "query"): ["*"]
             case (_, "cursor"): ["0"]
             case (_, "username"): ["owner"]
             case (.integer, _), (.double, _), (.unixTime, _): ["0", "1", "-1", "100", "\(StoredUsers.database)"]
@@ -107,7 +109,7 @@ import Testing
     func administrator() {
         let names: Set = [
             "a2.export", "a2.digest", "keys", "scan", "cluster|getkeysinslot", "get", "sort_ro", "xrange",
-            "acl|getuser",
+            "acl|getuser", "ft.search",
         ]
         let rows = CallMaker.rows.filter { names.contains($0.pointee.fullName) }
         #expect(leakingRows(user: "default", rows: rows, secrets: [Self.secret, Self.passwordHash]) == names)

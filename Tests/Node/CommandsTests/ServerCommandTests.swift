@@ -59,7 +59,10 @@ struct ServerCommandTests {
             ("MEMORY USAGE nokey SAMPLES -1", "-ERR syntax error"), ("MEMORY USAGE nokey", "$-1"),
             ("CONFIG SET nope 1", "-ERR Unknown option or number of arguments for CONFIG SET - 'nope'"),
             ("CONFIG SET maxmemory 0 hz", "-ERR syntax error"), ("CONFIG GET nope*", "*0"), ("INFO nope", "$0"),
-            ("MODULE LIST", "*1 *8 $4 name $6 ReJSON $3 ver :20803 $4 path $0 $4 args *0"),
+            (
+                "MODULE LIST",
+                "*2 *8 $4 name $6 ReJSON $3 ver :20803 $4 path $0 $4 args *0 *8 $4 name $6 search $3 ver :21005 $4 path $0 $4 args *0"
+            ),
             ("ACL WHOAMI", "$7 default"), ("ACL CAT foo", "-ERR Unknown category 'foo'"),
             ("COMMAND GETKEYS MSET a b", "*1 $1 a"),
             ("COMMAND GETKEYS nope x", "-ERR Invalid command specified"),

@@ -150,6 +150,8 @@ public final class RemoteBatch {
             let keysEnd = arguments.count - command.pointee.sharedArgumentCount
             let order = appendSplit(arguments, step: step, keysEnd: keysEnd, flags, mayWrite: mayWrite)
             item.merge = ReplyMerge(merge, order: order)
+        case .forward(.everyHome(.findings)):
+            item.merge = appendIndexCall(command, arguments, session: session, executor: executor)
         case .forward(.everyHome(let merge)):
             appendWhole(.partitions(.all))
             item.merge = ReplyMerge(merge, order: [])
@@ -182,10 +184,31 @@ public final class RemoteBatch {
         note(item, reply)
     }
 
+    private func appendIndexCall(
+        _ command: Command.Reference, _ arguments: Arguments, session: UnsafeMutablePointer<Session>,
+        executor: borrowing Executor<some PartitionLocking>
+    ) -> ReplyMerge {
+        isComplete = true
+        context.strongConverted = executor.node.cluster.keyspaces.contents.strongConverted
+        do {
+            let call = try IndexCall(
+                command, arguments, session.pointee, protocolVersion: context.protocolVersion, on: executor.node,
+                nowMilliseconds: executor.context.pointee.nowMilliseconds)
+            let bytes = encode([]) { $0.append(words: call.forwardedWords) }
+            pieces.append(Piece(bytes: bytes, target: .partitions(.all), mayWrite: command.pointee.flags.mayWrite))
+            for reply in session.pointee.strong.gathered ?? [] { appendAnswered(reply) }
+            return .findings(call)
+        } catch {
+            error.text.withView { statistics.countError($0) }
+            appendAnswered(ReplyMerge.line(of: error))
+            return .single
+        }
+    }
+
     private func noteSourceCommand(
         _ command: Command.Reference, arguments: Arguments, session: UnsafeMutablePointer<Session>
     ) {
-        if session.pointee.access != nil, command.pointee.reach == .script || command.pointee.reach == .sort {
+        if session.pointee.access != nil, [.script, .sort, .index].contains(command.pointee.reach) {
             sourceLogin = [session.pointee.user.name, session.pointee.source.password]
         }
         guard session.pointee.tracking != nil, !command.pointee.flags.contains(.write) else { return }
@@ -531,25 +554,6 @@ public final class RemoteBatch {
         var output = takeOutput(itemCount: items.count, &random)
         output += localReplies
         return output
-    }
-
-    /// The first piece's reply becomes the union of the homes' tokens.
-    private func conclude(_ use: TokenUse) {
-        let answers = pieces.map { reply(to: $0).array }
-        guard !answers.contains(where: { $0.first == UInt8(ascii: "-") }) else { return }
-        switch use {
-        case .awaits(let token): tokens.known.formUnion(token)
-        case .collects(let cluster):
-            for answer in answers {
-                let text = Array(answer.drop { $0 != 10 }.dropFirst().dropLast(2))
-                if let token = text.withView({ try? SessionToken(text: $0, cluster: cluster) }) {
-                    tokens.known.formUnion(token)
-                }
-            }
-            tokens.written = PartitionSet()
-            let text = tokens.known.text(cluster: cluster)
-            answer(0, with: Array("$\(text.count)\r\n".utf8) + text + [13, 10])
-        }
     }
 
     /// Removes the replies to the commands before the first pending piece. Nil if there are no such commands.

@@ -95,9 +95,9 @@ public final class RemoteSession {
     public func gather(
         _ command: Command.Reference, _ arguments: Arguments, in keyspaces: [Keyspace], from caller: Caller
     ) {
+        let words = IndexCall.words(of: command, arguments, caller.session.pointee, on: node)
         openBatch(for: .gathering(command, caller.session.pointee.migration.take()), caller)
-            .appendCopies(
-                of: arguments.words, for: keyspaces.map { .keyspace($0.id) }, mayWrite: command.pointee.flags.mayWrite)
+            .appendCopies(of: words, for: keyspaces.map { .keyspace($0.id) }, mayWrite: command.pointee.flags.mayWrite)
     }
 
     /// Opens a batch for A2.RELAY.

@@ -14,6 +14,7 @@ public enum ReplyMerge: Equatable {
     case lowest
     /// One element for each reply, which may be an error.
     case array
+    case findings(IndexCall)
 
     /// A reply of SCAN.
     public struct Page {
@@ -69,6 +70,7 @@ public enum ReplyMerge: Equatable {
         case .anySucceeds: self = .anySucceeds
         case .concatenation: self = .concatenation
         case .anyKey: self = .anyKey
+        case .findings: preconditionFailure("findings are merged by their call")
         }
     }
 
@@ -125,6 +127,7 @@ public enum ReplyMerge: Equatable {
         case .array:
             header("*", replies.count)
             for reply in replies { output.append(reply) }
+        case .findings(let call): output.append(call.merge(replies, randomWord: random.next()))
         case .sum:
             guard let counts = numbers(after: ":") else { return false }
             header(":", counts.reduce(0, +))

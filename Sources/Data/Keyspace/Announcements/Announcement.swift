@@ -78,8 +78,10 @@ public final class Audience: Sendable {
 extension Partition {
     /// The only cost to a write on a node without listeners.
     @inline(__always)
-    mutating func isListenedTo(_ database: Int, _ context: inout ExecutionContext) -> Bool {
-        !watches.isEmpty || collectsWrites(database, &context)
+    mutating func isListenedTo(_ database: Int, _ key: @autoclosure () -> ByteView, _ context: inout ExecutionContext)
+        -> Bool
+    {
+        !watches.isEmpty || collectsWrites(database, &context) || indexes.mayCover(database, key())
     }
 
     @inline(__always)
@@ -98,6 +100,7 @@ extension Partition {
         _ database: Int, _ key: ByteView, ofFields: Bool = false, _ context: inout ExecutionContext
     ) {
         sweep.lookedMilliseconds = context.nowMilliseconds
+        if !indexes.isEmpty { indexes.noteWrite(database, key) }
         if collectsWrites(database, &context) {
             context.announceDetail(database, key)
             context.announcements.append(.written(database: database, key: key.array))
@@ -126,6 +129,7 @@ extension Partition {
         if !watches.isEmpty, cell?.isOfConsumerGroup != true {
             watches.markWritten(database: database, key: key, removing: type)
         }
+        if !indexes.isEmpty { indexes.noteWrite(database, key) }
         guard collectsWrites(database, &context) else { return }
         // The cells of one collection are consecutive.
         var written: Announcement?
@@ -150,7 +154,9 @@ extension KeyHandle {
     /// Notifies listeners of a write. Called under the partition lock for each frame with a record of the key.
     @inline(__always)
     public func announce() {
-        if partition.pointee.isListenedTo(database, &context.pointee), collection?.pointee.writes != .renewals {
+        if partition.pointee.isListenedTo(database, place.key, &context.pointee),
+            collection?.pointee.writes != .renewals
+        {
             announceCell(removing: nil)
         }
     }
@@ -171,7 +177,7 @@ extension KeyHandle {
     @inline(__always)
     func announceChange() {
         noteNeighbours()
-        if partition.pointee.isListenedTo(database, &context.pointee) { announceWhetherThere() }
+        if partition.pointee.isListenedTo(database, place.key, &context.pointee) { announceWhetherThere() }
     }
 
     @inline(never)

@@ -20,6 +20,7 @@ extension PartitionDraft {
     func flush(database: Int) -> Bool {
         let table = partition.pointee.changeableTable(database)
         guard table.pointee.count > 0 else { return false }
+        partition.pointee.indexes.noteFlush(of: database)
         _ = partition.pointee.stampForWrite(&context.pointee)
         context.pointee.drafts = true
         undoCollections { $0 == database }
@@ -77,6 +78,7 @@ extension PartitionDraft {
                 collection.restoreCells(.init(owning: flush.pointee.aside), &partition.pointee)
                 continue
             }
+            partition.pointee.indexes.noteFlush(of: flush.pointee.database)
             // Free the collections that the frame has created since; they are empty now.
             var position: UInt64? = table.pointee.count == 0 ? nil : 0
             while let at = position { position = table.pointee.visit(at) { partition.pointee.free($0.entry) } }

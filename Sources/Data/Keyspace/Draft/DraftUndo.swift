@@ -7,6 +7,7 @@ import A2CRDT
 
 extension PartitionDraft {
     func undo() {
+        markKeysDirty()
         undoCollections { _ in true }
         undoKeys(partition.pointee.draftedKeys) { _ in true }
         undoFlushes()

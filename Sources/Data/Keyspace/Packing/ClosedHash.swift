@@ -166,7 +166,7 @@ public struct ClosedHash {
             }
         }
         if former == nil { partition.pointee.resurrectedKeys.noteInsert(stamp) }
-        if partition.pointee.isListenedTo(key.database, &key.context.pointee) {
+        if partition.pointee.isListenedTo(key.database, key.name, &key.context.pointee) {
             partition.pointee.announce(key.database, key.name, cell: record.place, &key.context.pointee)
         }
     }
@@ -190,7 +190,7 @@ public struct ClosedHash {
         var value = MarkedValue()
         closed.withMarks { value = MarkedValue($0) }
         guard slot.entry.hasDeadline, !value.marks.isBlank, !record.clears, stamp > partition.pointee.settleCut,
-            !partition.pointee.isListenedTo(key.database, &key.context.pointee),
+            !partition.pointee.isListenedTo(key.database, key.name, &key.context.pointee),
             record.apply(to: &value.marks, stamp: stamp, cut: cut), let deadline = value.marks.firstEnd(of: nil),
             deadline > max(latest.unixMilliseconds, key.nowMilliseconds),
             case let length = 2 + value.marks.storedBytes, length <= ClosedCollection.marksBytesMax

@@ -96,7 +96,7 @@ extension UnsafeMutablePointer<Collection> {
         _ name: ByteView, isThere: Bool, _ partition: UnsafeMutablePointer<Partition>,
         _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
-        guard partition.pointee.isListenedTo(pointee.database, &context.pointee),
+        guard partition.pointee.isListenedTo(pointee.database, pointee.owner.key, &context.pointee),
             !isThere || pointee.writes != .renewals
         else { return }
         partition.pointee.announce(

@@ -280,6 +280,7 @@ struct FrameMerger {
     }
 
     private func clear(database: Int) {
+        partition.pointee.indexes.noteFlush(of: database)
         partition.pointee.resurrectedKeys.hasRemoval = true
         if !frame.isCovered(by: partition.pointee.causal.receiver.versions) {
             partition.pointee.causal.receiver.pendingClears.insert(frame, ofDatabase: database)

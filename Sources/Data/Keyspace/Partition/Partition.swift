@@ -22,6 +22,7 @@ public struct Partition: ~Copyable {
     var writtenKeys: WrittenKeys?
     /// Keys that a client watches, and whether they were written since.
     var watches: WatchList
+    public var indexes = PartitionIndexes()
 
     public let pages: PageSource
     var arena: Arena
@@ -126,6 +127,7 @@ public struct Partition: ~Copyable {
         removal.exchangeOrphans(with: other.removal)
         swap(&quotas.counts.keys, &other.quotas.counts.keys)
         watches.markAllWritten()
+        indexes.removeAll()
     }
 
     /// A table for mutation. Under ThreadSanitizer the compiler treats a change of `tables[database]` as an access to
@@ -156,7 +158,7 @@ public struct Partition: ~Copyable {
         mutating get {
             arena.liveBytes + tableBytes + ownedBytes + shownBytes + unsettled.footprintBytes
                 + waitingCounters.footprintBytes + spentResets.footprintBytes + quotas.footprintBytes
-                + packer.footprintBytes + deadlines.footprintBytes
+                + packer.footprintBytes + deadlines.footprintBytes + indexes.footprintBytes
         }
     }
 

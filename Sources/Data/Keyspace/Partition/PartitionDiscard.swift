@@ -14,6 +14,7 @@ public struct PartitionDiscard {
         _ partition: UnsafeMutablePointer<Partition>, cellsMax: Int, _ context: inout ExecutionContext
     ) -> Bool {
         precondition(partition.pointee.draftStamp.isZero, "discarded in the middle of a frame")
+        partition.pointee.indexes.removeAll()
         var cells: [DatabaseKey] = []
         var names = SharedKeyNames()
         let coldBytes = partition.pointee.coldBytes

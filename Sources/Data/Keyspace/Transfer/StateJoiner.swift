@@ -136,7 +136,7 @@ struct StateJoiner {
 
     /// Appends the next fields of a new small hash to its block in one step. The partition was empty, so they are new.
     private mutating func loadFields(after first: PlainEntry, _ reader: inout ByteReader) {
-        guard !partition.pointee.isListenedTo(first.place.database, &context.pointee),
+        guard !partition.pointee.isListenedTo(first.place.database, first.place.key, &context.pointee),
             let collection = partition.pointee.findCollection(of: first.place),
             collection.pointee.storage.packed.isSmall,
             collection.pointee.storage.packed.count == 1,

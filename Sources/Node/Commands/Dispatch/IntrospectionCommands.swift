@@ -134,7 +134,8 @@ private func commandList(_ call: inout Invocation) throws(CommandError) {
     func passes(_ row: CommandSpec) -> Bool {
         switch filter {
         case .all: true
-        case .module: call.arguments[4] == ByteView(BuiltInModule.name) && row.group.description == BuiltInModule.group
+        case .module:
+            BuiltInModule.all.contains { call.arguments[4] == ByteView($0.name) && row.group.description == $0.group }
         case .category(let category): category.map { row.aclCategories.contains($0) } ?? false
         case .pattern(let pattern): row.fullName.withBytes { GlobPattern(pattern, ignoresCase: true).matches($0) }
         }

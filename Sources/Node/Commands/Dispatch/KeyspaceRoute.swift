@@ -31,6 +31,8 @@ public enum KeyspaceTarget {
 /// Collects the places that one or more commands touch.
 public struct KeyspaceRoute {
     private let map: KeyspaceMap
+    /// Without these, a command for an index spans no keyspace, and its handler refuses to run if it should.
+    private var indexes: IndexDirectory?
     private var database: Int
     private var keyspace: Keyspace?
     private var spanned: [Keyspace] = []
@@ -45,13 +47,15 @@ public struct KeyspaceRoute {
 
     /// For a client's command, which has a valid arity.
     public static func of(
-        _ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, in map: KeyspaceMap
+        _ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, in map: KeyspaceMap,
+        indexes: IndexDirectory? = nil
     ) -> KeyspaceTarget {
         if let replies = session.strong.gathered {
             let failure = replies.first { $0.first == UInt8(ascii: "-") }
             return failure.map { .refused(.bytes(Array($0.dropFirst().dropLast(2)))) } ?? .local
         }
         var keyspaceRoute = KeyspaceRoute(map, database: session.database)
+        keyspaceRoute.indexes = indexes
         guard command.pointee.flags.contains(.runsTransaction) else {
             keyspaceRoute.add(command, arguments)
             guard command.pointee.reach == .watch else { return keyspaceRoute.result }
@@ -109,6 +113,9 @@ public struct KeyspaceRoute {
         case .flushDatabase, .randomKey: addAll(under: .empty)
         case .flushAll, .kill: span(map.keyspaces)
         case .scan: addScan(arguments)
+        case .index:
+            let index = indexes?.contents.index(namedOrAliased: arguments[1].array)
+            span(IndexCall.needsDocuments(command, arguments) ? index?.keyspaces(in: map) ?? [] : [])
         case .digest where arguments.count == 1: span(map.keyspaces)
         case .digest where arguments.count == 3 && arguments.isWord(1, "keyspace"): spanNamed(arguments[2])
         case .drop where arguments.count == 3: spanNamed(arguments[2])

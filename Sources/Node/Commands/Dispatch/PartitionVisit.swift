@@ -22,6 +22,21 @@ public struct PartitionVisit {
     var hasData: Bool { partition.pointee.phase.hasData }
     var accessClock: AccessClock { context.pointee.access }
 
+    var nowMilliseconds: Int64 { context.pointee.nowMilliseconds }
+    /// Inside a transaction or a script.
+    var isInDraft: Bool { context.pointee.drafts }
+
+    var indexes: PartitionIndexes {
+        _read { yield partition.pointee.indexes }
+        nonmutating _modify {
+            // Two steps, because the compiler miscomputes the address under ThreadSanitizer otherwise.
+            let place = partition
+            yield &place.pointee.indexes
+        }
+    }
+
+    func markDraftedKeysDirty() { partition.pointee.markDraftedKeysDirty(&context.pointee) }
+
     func unstableStamps(ofAllReplicas: Bool) -> [Stamp] {
         partition.pointee.causal.unstableStamps.filter { ofAllReplicas || $0.replica == partition.pointee.replica }
     }

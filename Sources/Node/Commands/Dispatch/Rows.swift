@@ -39,7 +39,7 @@ public struct Command: Sendable {
         payloadCommands, migrateCommands, scanCommands, walkCommands,
         transactionCommands, scriptCommands, functionCommands, blockingCommands, pubSubCommands, streamCommands,
         streamReadCommands, groupCommands, pendingCommands, idempotenceCommands, streamInfoCommands, quotaCommands,
-        spendingCommands, documentCommands, documentReadingCommands, documentEditCommands,
+        spendingCommands, documentCommands, documentReadingCommands, documentEditCommands, indexCommands, queryCommands,
         connectionCommands, clientCommands, serverCommands, persistenceCommands, introspectionCommands,
         diagnosticCommands, profilingCommands, memoryCommands, configurationCommands, infoCommands, debugCommands,
         accessCommands,

@@ -275,13 +275,14 @@ private final class CountWalk: Walk {
 private func flushDatabase(_ call: inout Invocation) throws(CommandError) {
     try call.checkFlushMode()
     let database = call.session.database
-    call.effect = .walk(FlushWalk(databases: database..<database + 1).limited(to: call.scopedPartitions))
+    call.effect = .walk(FlushWalk(databases: database..<database + 1, call).limited(to: call.scopedPartitions))
 }
 
 @Sendable
 private func flushAll(_ call: inout Invocation) throws(CommandError) {
     try call.checkFlushMode()
-    call.effect = .walk(FlushWalk(databases: 0..<call.node.clientDatabaseCount).limited(to: call.scopedPartitions))
+    call.effect = .walk(
+        FlushWalk(databases: 0..<call.node.clientDatabaseCount, call).limited(to: call.scopedPartitions))
 }
 
 extension Invocation {
@@ -296,12 +297,27 @@ extension Invocation {
 
 private final class FlushWalk: Walk {
     private let databases: Range<Int>
+    /// Set if the definitions of the search indexes go with the keys, as in Redis. Every home removes them, so that a
+    /// client finds them gone on the node that it asks next. The full sync of a followed Redis would not restore them.
+    private let indexingNode: Node?
+    private var hasFlushedKeys = false
 
-    init(databases: Range<Int>) { self.databases = databases }
+    init(databases: Range<Int>, _ call: borrowing Invocation) {
+        self.databases = databases
+        let removesIndexes =
+            databases.contains(DerivedIndex.database) && !call.partitions.isSingle && !call.replaysPrimary
+        indexingNode = removesIndexes && !call.node.cluster.indexes.contents.indexes.isEmpty ? call.node : nil
+    }
 
     override func visit(_ visit: inout PartitionVisit) {
+        if hasFlushedKeys, let indexingNode {
+            visit.storedIndexes(indexingNode).remove { _ in true }
+            return partition = nil
+        }
         visit.flush(databases)
         advance()
+        hasFlushedKeys = partition == nil
+        if hasFlushedKeys, indexingNode != nil { partition = StoredIndexes.partition }
     }
 
     override func finish(_ call: inout Invocation) { call.reply.ok() }

@@ -110,7 +110,7 @@ struct InfoReport {
         case .tier: TierReport(node).fields
         case .crdt: enterprise
         case .cpu: processor
-        case .modules: [("module", "name=\(BuiltInModule.name),ver=\(BuiltInModule.version),api=1,filters=0")]
+        case .modules: BuiltInModule.all.map { ("module", "name=\($0.name),ver=\($0.version),api=1,filters=0") }
         case .commandstats: commandStatistics
         case .errorstats: errorStatistics
         case .latencystats: latencyStatistics

@@ -58,7 +58,7 @@ let serverCommands: [Command] = [
                 handler: moduleHelp),
             Command(
                 name: "LIST", arity: 2, flags: [.admin, .noScript],
-                summary: "Lists ReJSON, because libraries look here for the JSON commands, which are built in.",
+                summary: "Lists ReJSON and search, because libraries look here for these commands, which are built in.",
                 since: "4.0.0", group: "server",
                 tips: "nondeterministic_output_order", handler: moduleList),
             moduleRow(
@@ -223,25 +223,32 @@ private func shutdown(_ call: inout Invocation) throws(CommandError) {
 
 // MARK: Modules
 
-/// The Redis module whose commands are built in, and the release whose replies they follow.
-enum BuiltInModule {
-    static let name: StaticString = "ReJSON"
-    static let version = 20803
-    static let group = "json"
+/// A Redis module whose commands are built in, and the release whose replies they follow.
+struct BuiltInModule {
+    let name: StaticString
+    let version: Int
+    let group: String
+
+    static let all = [
+        BuiltInModule(name: "ReJSON", version: 20803, group: "json"),
+        BuiltInModule(name: "search", version: 21005, group: "search"),
+    ]
 }
 
 @Sendable
 private func moduleList(_ call: inout Invocation) throws(CommandError) {
-    call.reply.array(1)
-    call.reply.map(4)
-    call.reply.bulk("name")
-    call.reply.bulk(BuiltInModule.name)
-    call.reply.bulk("ver")
-    call.reply.integer(BuiltInModule.version)
-    call.reply.bulk("path")
-    call.reply.bulk(.empty)
-    call.reply.bulk("args")
-    call.reply.array(0)
+    call.reply.array(BuiltInModule.all.count)
+    for module in BuiltInModule.all {
+        call.reply.map(4)
+        call.reply.bulk("name")
+        call.reply.bulk(module.name)
+        call.reply.bulk("ver")
+        call.reply.integer(module.version)
+        call.reply.bulk("path")
+        call.reply.bulk(.empty)
+        call.reply.bulk("args")
+        call.reply.array(0)
+    }
 }
 
 @Sendable
@@ -253,7 +260,7 @@ private func moduleRefused(_ call: inout Invocation) throws(CommandError) {
 private func moduleHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
         "LIST",
-        "    Lists ReJSON, whose commands are built in. a2 cannot load modules,",
+        "    Lists ReJSON and search, which are built in. a2 cannot load modules,",
         "    so LOAD, LOADEX and UNLOAD always fail.",
     ])
 }

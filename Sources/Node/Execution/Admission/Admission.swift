@@ -270,7 +270,10 @@ struct Admission {
         throws(CommandError)
         -> Route?
     {
-        let target = hasValidArity ? KeyspaceRoute.of(command, arguments, session.pointee, in: keyspaces) : .local
+        let target =
+            hasValidArity
+            ? KeyspaceRoute.of(command, arguments, session.pointee, in: keyspaces, indexes: node.cluster.indexes)
+            : .local
         if let open = session.pointee.strong.openKeyspace, !joinsRequest(for: open, target) {
             return .wait(.earlierReplies)
         }

@@ -103,10 +103,10 @@ public struct SpreadAdmission {
     private func runHere(_ partitions: PartitionSet, confinement: SpreadSession.Confinement) -> Route? {
         session.pointee.spread.confinement = confinement
         let executed = flags.contains(.runsTransaction) ? session.pointee.transaction?.flags ?? [] : flags
-        // Without keys, only the commands that store users and code write.
+        // Without keys, only the commands that store users, code and index definitions write.
         let writes =
             confinement == .noKey && !command.pointee.hasKeys
-            ? !executed.isDisjoint(with: [.managesUsers, .managesScripts]) : executed.mayWrite
+            ? !executed.isDisjoint(with: .managesSystemKeys) : executed.mayWrite
         if writes { session.pointee.spread.written.formUnion(partitions) }
         return nil
     }

@@ -72,7 +72,7 @@ extension Executor {
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) -> Effect {
-        if !command.pointee.flags.isDisjoint(with: [.runsScript, .managesScripts, .managesUsers]) {
+        if !command.pointee.flags.isDisjoint(with: [.runsScript, .managesSystemKeys]) {
             return runScript(command, arguments, reply: reply, session: session)
         }
         let effect = runKeyed(command, arguments, reply: reply, session: session)

@@ -1,4 +1,4 @@
-/// Reads the stored ACL users, the catalog of strong keyspaces and the followed Redis server when they change.
+/// Reads the stored ACL users, the strong keyspaces, the search indexes and the followed Redis server when they change.
 import A2Commands
 import A2Keyspace
 import A2NodeState
@@ -36,7 +36,9 @@ extension Executor {
             )
             call.readUsers()
             call.readKeyspaces()
-            if keyspaces.scope == nil { call.readRecords() }
+            guard keyspaces.scope == nil else { return }
+            call.readRecords()
+            call.readIndexes()
         }
     }
 }

@@ -35,8 +35,8 @@ extension Executor {
         walk.finish(&call)
     }
 
-    /// One slice of a partition's background work: frees expired keys, settles stable history, resizes tables, and
-    /// compacts memory. Returns whether more is ready.
+    /// One slice of a partition's background work: frees expired keys, settles stable history, resizes tables,
+    /// refreshes search indexes, and compacts memory. Returns whether more is ready.
     public mutating func maintain(_ index: Int, bucketsMax: Int) -> Bool {
         if reserved.contains(index) { return false }
         locking.acquire(index)
@@ -53,12 +53,13 @@ extension Executor {
         let drops = partitions[index].pointee.dropSpentResets(hasAllOwnWrites: writes, &context.pointee)
         let moves = partitions[index].pointee.moveTables(bucketsMax: bucketsMax)
         let frees = partitions[index].pointee.freeAbandoned(bucketsMax: bucketsMax)
+        let indexes = maintainIndexes(index, bucketsMax: bucketsMax)
         let compacts = !sweeps && partitions[index].pointee.compact(stepsMax: bucketsMax)
         node.memory.report(partitions[index])
         node.memory.reportArena(partitions[index])
         node.health.conflicts.noteUnchecked(exchange(&partitions[index].pointee.claims.uncheckedCount, with: 0))
         partitions[index].pointee.sampleDeadlines(nowMilliseconds: context.pointee.nowMilliseconds)
-        let hasMore = sweeps || drops || moves || frees || compacts
+        let hasMore = sweeps || drops || moves || frees || indexes || compacts
         if !hasMore {
             node.health.bigKeys.step(
                 in: partitions[index], databaseCount: node.clientDatabaseCount, dataBytes: node.memory.dataBytes)
@@ -67,6 +68,12 @@ extension Executor {
         node.listeners[index].tick(nowMilliseconds: context.pointee.nowMilliseconds, node)
         locking.release(index)
         return hasMore
+    }
+
+    private func maintainIndexes(_ index: Int, bucketsMax: Int) -> Bool {
+        let visit = PartitionVisit(partition: partitions[index], context: context, bucketsMax: bucketsMax)
+        defer { partitions[index].pointee.closeEmptyDraft() }
+        return visit.maintainIndexes(on: node)
     }
 
     private mutating func removeStrayEdits(_ index: Int) {

@@ -4,7 +4,7 @@ import A2Base
 /// ACL categories, in Redis' order.
 public enum CommandCategory: String, CaseIterable, Sendable {
     case keyspace, read, write, set, sortedset, list, hash, string, bitmap, hyperloglog, geo, stream, pubsub
-    case admin, fast, slow, blocking, dangerous, connection, transaction, scripting, json
+    case admin, fast, slow, blocking, dangerous, connection, transaction, scripting, json, search
 
     public var text: String { "@" + rawValue }
 

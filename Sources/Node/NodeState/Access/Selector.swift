@@ -100,6 +100,17 @@ public struct Selector: Equatable, Sendable {
         keys.contains { $0.use.isSuperset(of: use) && Self.matches($0.pattern, key) }
     }
 
+    /// A pattern that matches the prefix and ends in a wildcard matches all keys that begin with it.
+    func allows(keysWithPrefix prefix: ByteView, _ use: KeyUse) -> Bool {
+        keys.contains { rule in
+            let endsInWildcard =
+                rule.pattern.last == UInt8(ascii: "*") && rule.pattern.dropLast().last != UInt8(ascii: "\\")
+            // After a bracket the star may be a member of a class.
+            return endsInWildcard && !rule.pattern.contains(UInt8(ascii: "[")) && rule.use.isSuperset(of: use)
+                && Self.matches(rule.pattern, prefix)
+        }
+    }
+
     /// A pattern subscription must match a rule literally.
     func allows(channel: ByteView, isPattern: Bool) -> Bool {
         channels.contains {

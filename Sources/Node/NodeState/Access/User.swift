@@ -78,6 +78,16 @@ public final class Access: Sendable {
 
     public func mayRead(key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, .read) } }
 
+    /// Whether one selector allows the call, and this use of every key that has one of the prefixes.
+    public func allows(_ command: CommandSpec.Reference, _ arguments: Arguments, prefixes: [[UInt8]], _ use: KeyUse)
+        -> Bool
+    {
+        selectors.contains { selector in
+            selector.commands.allows(command, arguments)
+                && prefixes.allSatisfy { $0.withView { selector.allows(keysWithPrefix: $0, use) } }
+        }
+    }
+
     public func mayHear(_ channel: ByteView, isPattern: Bool) -> Bool {
         selectors.contains { $0.allows(channel: channel, isPattern: isPattern) }
     }

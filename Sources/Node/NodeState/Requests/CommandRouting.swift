@@ -15,6 +15,8 @@ public enum CommandReach: Sendable {
     /// The command reads the whole database, and is content with the CRDT keys unless all keys are strong.
     case database
     case flushDatabase, flushAll, digest, export, drop
+    /// The command reads or deletes the documents of the search index that its first argument names.
+    case index
     /// The command stops a script here, or else at the owner of any keyspace.
     case kill
 }
@@ -26,6 +28,8 @@ public enum SpreadRule: Sendable {
         /// An array with one element for each key.
         case values
         case sum, allSucceed, anySucceeds, concatenation, anyKey
+        /// Each part sends what it has found in its share of a search index.
+        case findings
     }
 
     case keys, quota, sort

@@ -47,6 +47,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let subscribes = CommandFlags(rawValue: 1 << 25)
     /// ACL SETUSER and DELUSER: the handler gets the partition of the stored users.
     public static let managesUsers = CommandFlags(rawValue: 1 << 26)
+    /// FT.CREATE and the commands for aliases: the handler gets the partition of the stored index definitions.
+    public static let managesIndexes = CommandFlags(rawValue: 1 << 28)
     /// Copies elements from its source keys to another key. Runs on the script thread if the keys are large.
     public static let copiesElements = CommandFlags(rawValue: 1 << 27)
     /// The reply reveals keys that the call does not name, so the user must be allowed to read all keys.
@@ -80,6 +82,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let ignoresValues = CommandFlags(rawValue: 1 << 55)
     /// Recorded in the `AuditLog`. The table sets this flag.
     public static let audited = CommandFlags(rawValue: 1 << 58)
+
+    public static let managesSystemKeys: CommandFlags = [.managesScripts, .managesUsers, .managesIndexes]
 
     /// Subcommands have these flags if their command has them.
     static let inherited: CommandFlags = [.managesClients, .managesFunctions]
@@ -340,7 +344,7 @@ public struct CommandSpec: Sendable {
 
     /// The partitions that a call accesses.
     public func partitions(of arguments: Arguments) -> PartitionSet {
-        if !flags.isDisjoint(with: [.managesScripts, .managesUsers]) { return PartitionSet(StoredCode.partition) }
+        if !flags.isDisjoint(with: .managesSystemKeys) { return PartitionSet(StoredCode.partition) }
         if firstPattern(in: arguments) != nil { return .all }
         var named = PartitionSet()
         forEachKey(arguments) { index, _ in named.insert(Slots.partition(of: arguments[index])) }

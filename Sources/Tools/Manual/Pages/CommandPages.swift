@@ -27,6 +27,7 @@ enum CommandPages {
         case "pubsub": "Publish and subscribe"
         case "hyperloglog": "HyperLogLog"
         case "json": "JSON documents"
+        case "search": "Search"
         case "geo": "Geospatial indexes"
         case "connection": "Connections"
         case "a2": "Commands specific to a2"

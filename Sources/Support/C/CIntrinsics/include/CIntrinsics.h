@@ -53,6 +53,14 @@ static inline double a2_cosine(double angle) { return cos(angle); }
 
 static inline double a2_arc_sine(double sine) { return asin(sine); }
 
+static inline double a2_logarithm(double value) { return log(value); }
+
+static inline double a2_binary_logarithm(double value) { return log2(value); }
+
+static inline double a2_power(double base, double exponent) { return pow(base, exponent); }
+
+static inline double a2_exponential(double value) { return exp(value); }
+
 // The bytes of a long double. Some may be padding, so compare values only with the functions below.
 typedef struct {
     uint64_t low, high;

@@ -1,0 +1,150 @@
+/// The engine's share of a search index: it lists the keys whose values the index has to read again.
+///
+/// An index is derived from the visible values of its partition, and is never logged, transferred or hashed. So a write
+/// only marks its key dirty, and a change of many keys at once discards the index.
+import A2Base
+
+/// One index in one partition. A higher module adds the structures that queries use.
+open class DerivedIndex {
+    public let name: [UInt8]
+    public let prefixes: [[UInt8]]
+    /// In the order of their first writes, so that a simulation replays.
+    private var dirtyKeys: [[UInt8]] = []
+    private var isDirty: Set<[UInt8]> = []
+    private var dirtyBytes = 0
+    /// Its share of `PartitionIndexes.footprintBytes`.
+    fileprivate var countedBytes = 0
+    /// How often a write has made a key dirty. A reader that keeps up with this count reaches the end of the list.
+    public fileprivate(set) var writeCount = 0
+
+    /// As in Redis, no other database has indexes.
+    public static var database: Int { 0 }
+    /// The header of an array, and its places in the list and the set.
+    private static var bytesPerDirtyKey: Int { 72 }
+
+    public init(name: [UInt8], prefixes: [[UInt8]]) {
+        self.name = name
+        self.prefixes = prefixes
+    }
+
+    open var footprintBytes: Int { dirtyBytes }
+
+    public final var hasDirtyKeys: Bool { !dirtyKeys.isEmpty }
+
+    public final func covers(_ key: ByteView) -> Bool {
+        prefixes.contains { $0.count <= key.count && $0.withView { key.slice(0, $0.count) == $0 } }
+    }
+
+    /// Returns the number of bytes that this has taken.
+    @discardableResult
+    public final func markDirty(_ key: ByteView) -> Int {
+        // The cells of one collection are announced one after the other.
+        if dirtyKeys.last?.withView({ $0 == key }) == true { return 0 }
+        let name = key.array
+        guard isDirty.insert(name).inserted else { return 0 }
+        dirtyKeys.append(name)
+        dirtyBytes += key.count + Self.bytesPerDirtyKey
+        return key.count + Self.bytesPerDirtyKey
+    }
+
+    public final func takeDirtyKey() -> [UInt8]? {
+        guard let key = dirtyKeys.popLast() else { return nil }
+        isDirty.remove(key)
+        dirtyBytes -= key.count + Self.bytesPerDirtyKey
+        if dirtyKeys.isEmpty, dirtyKeys.capacity > 64 {
+            dirtyKeys = []
+            isDirty = []
+        }
+        return key
+    }
+}
+
+public struct PartitionIndexes {
+    /// One bit for each byte with which an indexed key can begin: the only test that other writes pay for.
+    private var firstBytes = InlineArray<4, UInt64>(repeating: 0)
+    public private(set) var isEmpty = true
+    public private(set) var all: [DerivedIndex] = []
+    /// A name has several while a new definition replaces the former one.
+    public private(set) var byName: [[UInt8]: [DerivedIndex]] = [:]
+    private(set) var footprintBytes = 0
+    /// Upkeep has nothing to do before this time, while the definitions stay as they were. A write ends the rest.
+    public var rest: (untilMilliseconds: Int64, generation: UInt64)?
+
+    @inline(__always)
+    func mayCover(_ database: Int, _ key: @autoclosure () -> ByteView) -> Bool {
+        guard !isEmpty, database == DerivedIndex.database else { return false }
+        let key = key()
+        return key.isEmpty || firstBytes[Int(key[0] >> 6)] >> UInt64(key[0] & 63) & 1 == 1
+    }
+
+    @inline(never)
+    mutating func noteWrite(_ database: Int, _ key: ByteView) {
+        guard mayCover(database, key) else { return }
+        for index in all where index.covers(key) {
+            let bytes = index.markDirty(key)
+            footprintBytes += bytes
+            index.countedBytes += bytes
+            if bytes > 0 { index.writeCount += 1 }
+            rest = nil
+        }
+    }
+
+    mutating func noteFlush(of database: Int) {
+        if !isEmpty, database == DerivedIndex.database { removeAll() }
+    }
+
+    public mutating func removeAll() { self = PartitionIndexes() }
+
+    public mutating func add(_ index: DerivedIndex) {
+        all.append(index)
+        byName[index.name, default: []].append(index)
+        isEmpty = false
+        rest = nil
+        index.countedBytes = 0
+        recountBytes(of: index)
+        for prefix in index.prefixes {
+            if let first = prefix.first {
+                firstBytes[Int(first >> 6)] |= 1 << UInt64(first & 63)
+            } else {
+                firstBytes = InlineArray(repeating: .max)
+            }
+        }
+    }
+
+    /// Call after an index has read keys.
+    public mutating func recountBytes(of index: DerivedIndex) {
+        let bytes = index.footprintBytes
+        footprintBytes += bytes - exchange(&index.countedBytes, with: bytes)
+    }
+}
+
+extension PartitionDraft {
+    /// A draft announces its writes only at the commit. A query inside the draft must see them earlier, and after a
+    /// rollback the indexes must forget what such a query has read.
+    func markKeysDirty() {
+        guard !partition.pointee.indexes.isEmpty, !partition.pointee.draftStamp.isZero else { return }
+        var number = partition.pointee.draftedKeys.first
+        while number != Chain.end {
+            let key = keys[number].pointee
+            number = keys.next(number)
+            if !key.isDropped { partition.pointee.indexes.noteWrite(Int(key.database), key.entry.key) }
+        }
+        for collection in partition.pointee.collections.touched {
+            partition.pointee.indexes.noteWrite(collection.pointee.database, collection.pointee.owner.key)
+        }
+    }
+}
+
+extension Partition {
+    public mutating func markDraftedKeysDirty(_ context: inout ExecutionContext) {
+        withDraft(&context) { $0.markKeysDirty() }
+    }
+}
+
+extension KeyHandle {
+    /// Deletes a key in a frame that deletes other keys too.
+    public func deleteAmongOthers() {
+        context.pointee.drafts = true
+        _ = deleteAndNotify()
+    }
+}

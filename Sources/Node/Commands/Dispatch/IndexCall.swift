@@ -1,0 +1,72 @@
+/// A command that needs all documents of a search index, wherever they are.
+///
+/// The client's node sends the command to each strong keyspace that may have documents, and with spread data to each
+/// home. The definition replaces the name of the index there, because it may not have reached those nodes yet. They
+/// reply with their *findings*, from which the client's node makes the reply.
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
+
+public final class IndexCall: Equatable {
+    let task: IndexTask
+    private let protocolVersion: UInt8
+    /// The command as the other nodes get it.
+    public let forwardedWords: [[UInt8]]
+
+    /// On the client's node, after the strong keyspaces have replied.
+    public init(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, protocolVersion: UInt8,
+        on node: Node, nowMilliseconds: Int64
+    ) throws(CommandError) {
+        let index = node.cluster.indexes.index(arguments[1], for: session)
+        task = try IndexTask.make(
+            command, arguments, session, index: index,
+            setting: IndexTask.Setting(node: node, isPart: false, nowMilliseconds: nowMilliseconds))
+        self.protocolVersion = protocolVersion
+        forwardedWords = Self.words(arguments, with: task.index)
+        guard Self.needsDocuments(command, arguments) else { return }
+        let keyspaces = task.index.keyspaces(in: node.cluster.keyspaces.map)
+        guard keyspaces.allSatisfy(\.isOpen) else { throw .keyspaceNotOpen }
+        guard keyspaces.count == session.strong.gathered?.count ?? 0 else {
+            throw session.strong.gathered == nil ? .crossKeyspace : .indexHasChanged
+        }
+    }
+
+    public static func == (left: IndexCall, right: IndexCall) -> Bool { left === right }
+
+    /// False for FT.DROPINDEX without DD, which so works while a keyspace has no quorum.
+    static func needsDocuments(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
+        !command.pointee.flags.mayWrite || arguments.count > 2 && arguments.isWord(2, "dd")
+    }
+
+    /// Any command as a strong keyspace gets it.
+    public static func words(
+        of command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, on node: Node
+    ) -> [[UInt8]] {
+        guard command.pointee.reach == .index else { return arguments.words }
+        return words(arguments, with: node.cluster.indexes.index(arguments[1], for: session))
+    }
+
+    private static func words(_ arguments: Arguments, with index: StoredIndex?) -> [[UInt8]] {
+        var words = arguments.words
+        words[1] = index?.bytes ?? []
+        return words
+    }
+
+    /// The reply to the client, from those of all homes and keyspaces. None of these is an error.
+    public func merge(_ replies: [ByteView], randomWord: UInt64) -> [UInt8] {
+        var reply = ReplyWriter()
+        reply.protocolVersion = protocolVersion
+        do {
+            for part in replies { try task.addFindings(inReply: part) }
+            try task.writeReply(to: &reply, randomWord: randomWord)
+        } catch { error.text.withView { reply.error($0) } }
+        return reply.takeAll()
+    }
+}
+
+extension CommandError {
+    static let indexHasChanged = CommandError.fixed(
+        "TRYAGAIN The index or the place of its keys changed during the command")
+}

@@ -1,0 +1,143 @@
+/// FT.INFO. It has the fields of Redis' reply that describe an index, and those of its statistics that a2 keeps.
+import A2Base
+import A2NodeState
+import A2RESP
+import A2Search
+
+final class CensusTask: IndexTask {
+    private var documentCount = 0
+    private var failureCount = 0
+    private var footprintBytes = 0
+    private var failure: IndexPart.Failure?
+
+    override func visit(_ part: PartitionIndex, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Bool {
+        documentCount += part.part.documentCount(where: isVisible)
+        failureCount += part.part.failureCount
+        footprintBytes += part.footprintBytes
+        if part.part.failureCount > 0 { failure = part.part.latestFailure }
+        return true
+    }
+
+    override func writeFindings(to bytes: inout ByteBuffer) throws(CommandError) {
+        for count in [documentCount, failureCount, footprintBytes] { bytes.append(varint: count) }
+        bytes.append(words: failure.map { [$0.key, Array($0.reason.utf8)] } ?? [])
+    }
+
+    override func addFindings(from reader: inout ByteReader) throws(CommandError) {
+        func count() -> Int { Int(min(reader.varint(), 1 << 48)) }
+        documentCount += count()
+        failureCount += count()
+        footprintBytes += count()
+        if case let words = reader.words(), words.count == 2 {
+            failure = IndexPart.Failure(key: words[0], reason: words[1].text)
+        }
+    }
+
+    override func writeReply(to reply: inout ReplyWriter, randomWord: UInt64) throws(CommandError) {
+        let schema = index.schema
+        let hasVectors = schema.fields.contains { if case .vector = $0.kind { true } else { false } }
+        reply.map(10 + (schema.customStopWords == nil ? 0 : 1) + (hasVectors ? 1 : 0))
+        reply.simple("index_name")
+        reply.bulk(bytes: index.name)
+        reply.simple("index_options")
+        reply.array(0)
+        reply.simple("index_definition")
+        writeDefinition(to: &reply)
+        reply.simple("attributes")
+        reply.array(schema.fields.count)
+        for field in schema.fields { field.describe(to: &reply) }
+        reply.simple("num_docs")
+        reply.integer(documentCount)
+        reply.simple("total_index_memory_sz_mb")
+        reply.double(Double(footprintBytes) / Double(1 << 20))
+        reply.simple("hash_indexing_failures")
+        reply.integer(failureCount)
+        reply.simple("indexing")
+        reply.integer(0)
+        reply.simple("percent_indexed")
+        reply.double(1)
+        if let words = schema.customStopWords {
+            reply.simple("stopwords_list")
+            reply.array(words.count)
+            for word in words { reply.bulk(bytes: word) }
+        }
+        if hasVectors {
+            reply.simple("vector_search")
+            reply.bulk("exact scan without a graph; M, EF_CONSTRUCTION, EF_RUNTIME and EPSILON have no effect")
+        }
+        reply.simple("Index Errors")
+        reply.map(3)
+        reply.simple("indexing failures")
+        reply.integer(failureCount)
+        reply.simple("last indexing error")
+        reply.bulk(failure?.reason ?? "N/A")
+        reply.simple("last indexing error key")
+        reply.bulk(bytes: failure?.key ?? Array("N/A".utf8))
+    }
+
+    private func writeDefinition(to reply: inout ReplyWriter) {
+        let schema = index.schema
+        let hasLanguage = schema.language != Stemmer.defaultLanguage
+        reply.map(hasLanguage ? 4 : 3)
+        reply.simple("key_type")
+        reply.bulk(schema.keyType.rawValue)
+        reply.simple("prefixes")
+        reply.array(schema.prefixes.count)
+        for prefix in schema.prefixes { reply.bulk(bytes: prefix) }
+        if hasLanguage {
+            reply.simple("default_language")
+            reply.bulk(schema.language)
+        }
+        reply.simple("default_score")
+        reply.double(schema.score)
+    }
+}
+
+extension Field {
+    private enum Property {
+        case text([UInt8])
+        case integer(Int)
+        case double(Double)
+
+        init(_ word: String) { self = .text(Array(word.utf8)) }
+    }
+
+    private var kindProperties: [(StaticString, Property)] {
+        switch kind {
+        case .text(let weight): return [("type", Property("TEXT")), ("WEIGHT", .double(weight))]
+        case .tag(let separator):
+            return [("type", Property("TAG")), ("SEPARATOR", .text(separator.map { [$0] } ?? []))]
+        case .numeric: return [("type", Property("NUMERIC"))]
+        case .geo: return [("type", Property("GEO"))]
+        case .vector(let format):
+            let common: [(StaticString, Property)] = [
+                ("type", Property("VECTOR")), ("algorithm", Property(format.graph == nil ? "FLAT" : "HNSW")),
+                ("data_type", Property(format.element.rawValue)), ("dim", .integer(format.dimensions)),
+                ("distance_metric", Property(format.metric.rawValue)),
+            ]
+            guard let graph = format.graph else { return common }
+            return common + [("M", .integer(graph.edgeCount)), ("ef_construction", .integer(graph.constructionWidth))]
+        }
+    }
+
+    /// In RESP2 the flags follow the pairs in the same array.
+    fileprivate func describe(to reply: inout ReplyWriter) {
+        let properties = [("identifier", .text(identifier)), ("attribute", .text(name))] + kindProperties
+        let flags = Flag.allCases.filter(has)
+        let hasMaps = reply.protocolVersion == 3
+        if hasMaps { reply.map(properties.count + 1) } else { reply.array(2 * properties.count + flags.count) }
+        for (label, property) in properties {
+            reply.simple(label)
+            switch property {
+            case .text(let text): reply.bulk(bytes: text)
+            case .integer(let integer): reply.integer(integer)
+            case .double(let double): reply.double(double)
+            }
+        }
+        if hasMaps {
+            reply.simple("flags")
+            reply.array(flags.count)
+        }
+        for flag in flags { reply.bulk(flag.rawValue) }
+    }
+}

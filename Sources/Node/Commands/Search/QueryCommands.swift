@@ -1,0 +1,265 @@
+/// FT.SEARCH, FT.AGGREGATE and its cursors. Their replies have the layouts of Redis.
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
+import A2Search
+import Synchronization
+
+private let queryCost: StaticString =
+    "O(M) for M entries of the query's words and tags, and O(N) in N documents for each range, pattern and vector."
+
+let queryCommands: [Command] = [
+    Command(
+        name: "FT.SEARCH", arity: -3, flags: [.readOnly, .walks], reach: .index, spread: .everyHome(.findings),
+        arguments: """
+            index query [NOCONTENT] [VERBATIM] [NOSTOPWORDS] [WITHSCORES] [WITHSORTKEYS] [INKEYS count key [key ...]] \
+            [INFIELDS count field [field ...]] [RETURN count field [field ...]] [SLOP slop] [INORDER] \
+            [LANGUAGE language] [SCORER scorer] [SORTBY field [ASC | DESC]] [LIMIT offset count] \
+            [TIMEOUT milliseconds] [PARAMS count name value [name value ...]] [DIALECT dialect]
+            """,
+        summary: "Finds the documents of an index that match a query, and replies with their number and one page.",
+        since: "8.0.0", group: "search", complexity: queryCost, handler: walkIndex),
+    Command(
+        name: "FT.AGGREGATE", arity: -3, flags: [.readOnly, .walks], reach: .index, spread: .everyHome(.findings),
+        arguments: """
+            index query [VERBATIM] [ADDSCORES] [SCORER scorer] [LOAD count field [field ...]] \
+            [APPLY expression AS name] [FILTER expression] \
+            [GROUPBY count property [property ...] [REDUCE function count [property] [AS name]]] \
+            [SORTBY count property [property ...] [MAX rows]] [LIMIT offset count] \
+            [WITHCURSOR [COUNT rows] [MAXIDLE milliseconds]] [TIMEOUT milliseconds] \
+            [PARAMS count name value [name value ...]] [DIALECT dialect]
+            """,
+        summary: "Passes the matches of a query through steps that compute, filter, group and sort rows.",
+        since: "8.0.0", group: "search", complexity: queryCost, tips: "nondeterministic_output_order",
+        handler: walkIndex),
+    Command(
+        name: "FT.CURSOR", arity: -2, summary: "Groups the subcommands for the cursors of FT.AGGREGATE.",
+        since: "8.0.0", group: "search", complexity: "See each subcommand.",
+        subcommands: [
+            Command(
+                name: "DEL", arity: 4, flags: [.readOnly, .noScript], arguments: "index cursor",
+                summary: "Frees the rows that a cursor still has.", since: "8.0.0", group: "search",
+                handler: deleteCursor),
+            Command(
+                name: "HELP", arity: 2, flags: [.loading, .stale],
+                summary: "Lists the subcommands with their arguments.", since: "8.0.0", group: "search",
+                handler: cursorHelp),
+            Command(
+                name: "READ", arity: -4, flags: [.readOnly, .noScript], arguments: "index cursor [COUNT rows]",
+                summary:
+                    "Replies with the next rows of a cursor. Only the node and the user that opened it can read it.",
+                since: "8.0.0", group: "search", complexity: "O(N) for N rows.", tips: "nondeterministic_output",
+                handler: readCursor),
+        ]),
+]
+
+final class QueryTask: IndexTask {
+    private var run: QueryRun
+    private let reading: RowReading
+    private let user: [UInt8]
+
+    init(_ arguments: Arguments, aggregates: Bool, user: [UInt8], _ index: SearchIndex, _ setting: Setting)
+        throws(CommandError)
+    {
+        let text = arguments[2].array
+        let words = arguments.dropFirst(3).words
+        let plan = try searching { () throws(SearchError) in
+            try aggregates
+                ? QueryPlan(aggregate: text, words: words, index.schema)
+                : QueryPlan(search: text, words: words, index.schema)
+        }
+        let memory = RequestMemory(setting.node)
+        run = QueryRun(plan, onlyCollects: setting.isPart, bytesMax: memory.temporaryBytesMax)
+        reading = RowReading(plan, index.schema, memory: memory)
+        self.user = user
+        super.init(index, setting)
+    }
+
+    override var passCount: Int { run.needsTermCounts ? 2 : 1 }
+
+    override var deadlineMilliseconds: Int64 {
+        run.plan.timeoutMilliseconds == 0 ? .max : setting.nowMilliseconds + Int64(run.plan.timeoutMilliseconds)
+    }
+
+    override func visit(_ part: PartitionIndex, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Bool {
+        if pass < passCount - 1 {
+            run.countTerms(in: part.part, isVisible: isVisible)
+            return true
+        }
+        let loader = PartitionLoader(visit: visit, reading: reading)
+        try searching { () throws(SearchError) in try run.search(part.part, isVisible: isVisible, loader: loader) }
+        return true
+    }
+
+    override func writeFindings(to bytes: inout ByteBuffer) throws(CommandError) {
+        try searching { () throws(SearchError) in try run.writeFindings(to: &bytes) }
+    }
+
+    override func addFindings(from reader: inout ByteReader) throws(CommandError) {
+        try searching { () throws(SearchError) in try run.addFindings(from: &reader) }
+    }
+
+    override func writeReply(to reply: inout ReplyWriter, randomWord: UInt64) throws(CommandError) {
+        let (rows, totalCount) = try searching { () throws(SearchError) in try run.takeResult() }
+        let result = ResultRows(rows: rows[...], totalCount: totalCount, layout: run.plan.layout)
+        guard let options = run.plan.cursor else { return result.write(to: &reply, as: run.plan.hitFormat) }
+        let cursor = QueryCursor(result, options, index: index.name, user: user)
+        // A request always gets a minimum of memory, which open cursors must not add up.
+        let clientBytes = setting.node.memory.clientBytes.load(ordering: .relaxed)
+        let memory = RequestMemory(setting.node, countedBytes: clientBytes)
+        guard rows.count <= options.rowsPerRead || clientBytes + cursor.bytes <= memory.temporaryBytesMax else {
+            throw memory.refusal
+        }
+        // Lua and JavaScript hold this number exactly.
+        try cursor.reply(
+            to: &reply, id: Int64(randomWord >> 12) + 1, setting.node, nowMilliseconds: setting.nowMilliseconds)
+    }
+}
+
+private struct ResultRows {
+    var rows: ArraySlice<Row>
+    let totalCount: Int
+    let layout: RowLayout
+
+    /// `format` is nil for an aggregation.
+    func write(to reply: inout ReplyWriter, as format: QueryPlan.HitFormat?) {
+        let hasMaps = reply.protocolVersion == 3
+        let hasContent = format?.hasContent ?? true
+        let partCount = [format != nil, format?.scoreSlot != nil, format?.hasSortKey == true, hasContent].count { $0 }
+        func label(_ name: StaticString) { if hasMaps { reply.simple(name) } }
+        if hasMaps {
+            reply.map(5)
+            label("attributes")
+            reply.array(0)
+            label("total_results")
+            reply.integer(totalCount)
+            label("format")
+            reply.simple("STRING")
+            label("results")
+            reply.array(rows.count)
+        } else {
+            reply.array(1 + rows.count * partCount)
+            reply.integer(totalCount)
+        }
+        for row in rows {
+            if hasMaps { reply.map(partCount + 1) }
+            if format != nil {
+                label("id")
+                reply.bulk(bytes: row.key)
+            }
+            if let slot = format?.scoreSlot {
+                label("score")
+                if case .number(let score) = row.values[slot] { reply.double(score) } else { reply.null() }
+            }
+            if let format, format.hasSortKey {
+                label("sortkey")
+                reply.bulk(bytes: format.sortSlot.flatMap { row.values[$0]?.sortKeyText })
+            }
+            if hasContent {
+                label("extra_attributes")
+                writeContent(of: row, to: &reply)
+            }
+            label("values")
+            if hasMaps { reply.array(0) }
+        }
+        label("warning")
+        if hasMaps { reply.array(0) }
+    }
+
+    private func writeContent(of row: Row, to reply: inout ReplyWriter) {
+        let values = layout.named.compactMap { name, slot in row.values[slot].map { (name: name, value: $0) } }
+        let fields = row.fields.filter { field in !values.contains { $0.name == field.name } }
+        reply.map(values.count + fields.count)
+        for (name, value) in values + fields.map({ ($0.name, Value.text($0.value)) }) {
+            reply.bulk(bytes: name)
+            value.write(to: &reply)
+        }
+    }
+}
+
+extension Value {
+    /// The first byte says whether it is a number.
+    fileprivate var sortKeyText: [UInt8]? {
+        if case .number = self { text.map { "#".utf8 + $0 } } else { text.map { "$".utf8 + $0 } }
+    }
+
+    fileprivate func write(to reply: inout ReplyWriter) {
+        guard case .list(let values) = self else { return reply.bulk(bytes: text) }
+        reply.array(values.count)
+        for value in values { value.write(to: &reply) }
+    }
+}
+
+// MARK: Cursors
+
+/// The aggregation has run to its end, so a cursor's rows do not change. Only the thread that has taken it uses it.
+private final class QueryCursor: StoredCursor, @unchecked Sendable {
+    private var unread: ResultRows
+    var rowsPerRead: Int
+    let index: [UInt8]
+    let user: [UInt8]
+
+    init(_ result: ResultRows, _ options: QueryPlan.CursorOptions, index: [UInt8], user: [UInt8]) {
+        unread = result
+        rowsPerRead = options.rowsPerRead
+        self.index = index
+        self.user = user
+        super.init(
+            bytes: result.rows.reduce(0) { $0 + $1.footprintBytes },
+            idleMillisecondsMax: Int64(options.idleMillisecondsMax))
+    }
+
+    /// Writes the next rows, and stores the cursor if it has more.
+    func reply(to reply: inout ReplyWriter, id: Int64, _ node: Node, nowMilliseconds: Int64) throws(CommandError) {
+        var next = unread
+        next.rows = unread.rows.prefix(rowsPerRead)
+        unread.rows = unread.rows.dropFirst(rowsPerRead)
+        let hasMore = !unread.rows.isEmpty
+        if hasMore, !node.cluster.indexes.store(self, as: id, nowMilliseconds: nowMilliseconds, node.memory) {
+            throw .built("ERR this node has \(IndexDirectory.cursorCountMax) open cursors already")
+        }
+        reply.array(2)
+        next.write(to: &reply, as: nil)
+        reply.integer(hasMore ? id : 0)
+    }
+}
+
+extension Invocation {
+    fileprivate func takeCursor() throws(CommandError) -> (id: Int64, cursor: QueryCursor)? {
+        guard let index = node.cluster.indexes.index(arguments[2], for: session) else { throw .noIndex(arguments[2]) }
+        guard index.isAllowed(.read, to: session, command, arguments) else { throw .indexDenied }
+        guard let id = arguments[3].canonicalInteger else { throw .fixed("Bad cursor ID") }
+        let user = session.user.name
+        let taken = node.cluster.indexes.takeCursor(id, node.memory) { stored in
+            (stored as? QueryCursor).map { $0.index == index.name && $0.user == user } ?? false
+        }
+        return (taken as? QueryCursor).map { (id, $0) }
+    }
+}
+
+@Sendable
+private func readCursor(_ call: inout Invocation) throws(CommandError) {
+    let hasCount = call.arguments.count == 6 && call.arguments.isWord(4, "count")
+    guard hasCount || call.arguments.count == 4 else { throw .syntax }
+    let count = hasCount ? try call.arguments.integer(5) : 0
+    guard let (id, cursor) = try call.takeCursor() else { throw .fixed("Cursor not found") }
+    if count > 0 { cursor.rowsPerRead = Int(count) }
+    try cursor.reply(to: &call.reply, id: id, call.node, nowMilliseconds: call.nowMilliseconds)
+}
+
+@Sendable
+private func deleteCursor(_ call: inout Invocation) throws(CommandError) {
+    guard try call.takeCursor() != nil else { throw .fixed("Cursor does not exist") }
+    call.reply.ok()
+}
+
+@Sendable
+private func cursorHelp(_ call: inout Invocation) throws(CommandError) {
+    call.replyHelp([
+        "DEL index cursor",
+        "    Frees the rows that a cursor still has.",
+        "READ index cursor [COUNT rows]",
+        "    Replies with the next rows, and with the cursor or 0.",
+    ])
+}

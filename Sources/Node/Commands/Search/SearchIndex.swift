@@ -1,0 +1,139 @@
+/// The definition of a search index, and the hash in which the cluster keeps all definitions and aliases.
+import A2Base
+import A2CRDT
+import A2JSON
+import A2Keyspace
+import A2NodeState
+import A2Search
+
+/// Its bytes are the arguments of FT.CREATE, so every node reads them with the parser of that command.
+final class SearchIndex: StoredIndex, @unchecked Sendable {
+    let schema: Schema
+    /// The arguments after the name.
+    let words: [[UInt8]]
+    /// One for each field of an index on JSON.
+    let paths: [DocumentPath]
+
+    private static let bytesMax = 1 << 20
+
+    init(name: [UInt8], words: [[UInt8]]) throws(CommandError) {
+        var bytes = ByteBuffer()
+        bytes.append(words: [name] + words)
+        guard bytes.count <= Self.bytesMax else { throw .fixed("ERR the definition of an index is larger than 1 MB") }
+        let schema = try searching { () throws(SearchError) in try Schema(words: words) }
+        self.schema = schema
+        self.words = words
+        paths = try (schema.keyType == .json ? schema.fields : []).map { (field) throws(CommandError) in
+            guard let path = field.identifier.withView({ try? DocumentPath($0) }) else {
+                throw .built("Invalid JSONPath '\(field.identifier.text)' in attribute '\(field.name.text)'")
+            }
+            return path
+        }
+        super.init(name: name, bytes: bytes.array, prefixes: schema.prefixes)
+    }
+
+    /// Nil for bytes that no FT.CREATE of this version has written. Those of a known index are not parsed again.
+    static func reading(_ bytes: ByteView, known: IndexDirectory.Contents) -> SearchIndex? {
+        if let same = known.indexes.first(where: { $0.bytes.withView { $0 == bytes } }) { return same as? SearchIndex }
+        var reader = ByteReader(bytes)
+        let words = reader.words()
+        guard reader.isValid, let name = words.first else { return nil }
+        return try? SearchIndex(name: name, words: Array(words.dropFirst()))
+    }
+
+    var documentType: ValueType { schema.keyType == .hash ? .hash : .json }
+
+    /// These commands name no key, so the usual check would let any user pass.
+    func isAllowed(_ use: KeyUse, to session: borrowing Session, _ command: Command.Reference, _ arguments: Arguments)
+        -> Bool
+    {
+        session.access?.allows(command, arguments, prefixes: prefixes, use) ?? true
+    }
+}
+
+extension CommandError {
+    static let indexDenied = CommandError.fixed("NOPERM User does not have the required permissions to query the index")
+}
+
+/// Turns an error of the module Search into a reply.
+func searching<Result>(_ body: () throws(SearchError) -> Result) throws(CommandError) -> Result {
+    do { return try body() } catch { throw .built(error.text) }
+}
+
+/// The stored hash. Its partition must be locked.
+struct StoredIndexes {
+    /// The first byte of a field's name.
+    enum Kind: UInt8 {
+        case alias = 0x61
+        case definition = 0x69
+    }
+
+    private let hash: KeyHandle
+    private let directory: IndexDirectory
+
+    static var partition: Int { StoredUsers.partition }
+
+    init(_ directory: IndexDirectory, hash: KeyHandle) {
+        self.directory = directory
+        self.hash = hash
+    }
+
+    /// Nil removes the field. Call `publish` after the last change.
+    func set(_ kind: Kind, named name: [UInt8], to value: [UInt8]?) {
+        ([kind.rawValue] + name).withView { field in
+            guard let value else { return _ = hash.makeCollection(.hash)?.remove(field) }
+            value.withView { hash.makeCollection(.hash)?.elementToChange(field).set(.bytes($0)) }
+        }
+    }
+
+    /// Removes definitions, and their aliases.
+    func remove(where isMeant: ([UInt8]) -> Bool) {
+        let contents = directory.contents
+        for index in contents.indexes where isMeant(index.name) { set(.definition, named: index.name, to: nil) }
+        let aliases = contents.aliases.filter { isMeant($0.value) }.keys
+        for alias in aliases.sorted(by: { $0.lexicographicallyPrecedes($1) }) { set(.alias, named: alias, to: nil) }
+        publish()
+    }
+
+    /// Shows the stored definitions to the node's threads.
+    func publish() {
+        let known = directory.contents
+        var contents = IndexDirectory.Contents()
+        hash.peekCollection()?.forEach { field in
+            let name = Array(field.name.raw.dropFirst())
+            field.withBytes { value in
+                switch field.name.raw.first.flatMap(Kind.init) {
+                case .alias: contents.aliases[name] = value.array
+                case .definition:
+                    if let index = SearchIndex.reading(value, known: known), index.name == name {
+                        contents.indexes.append(index)
+                    }
+                case nil: break
+                }
+            }
+        }
+        contents.indexes.sort { $0.name.lexicographicallyPrecedes($1.name) }
+        // One region may add an alias while another drops the index.
+        let names = Set(contents.indexes.map(\.name))
+        contents.aliases = contents.aliases.filter { names.contains($0.value) }
+        directory.adopt(contents)
+    }
+}
+
+extension Invocation {
+    var storedIndexes: StoredIndexes {
+        StoredIndexes(node.cluster.indexes, hash: systemKey(named: IndexDirectory.key, database: StoredUsers.database))
+    }
+
+    /// The caller holds `StoredUsers.partition`.
+    public func readIndexes() {
+        if partitions[StoredIndexes.partition].pointee.databaseCount > StoredUsers.database { storedIndexes.publish() }
+    }
+}
+
+extension IndexDirectory {
+    /// Only one database has indexes.
+    func index(_ name: ByteView, for session: borrowing Session) -> SearchIndex? {
+        session.database == DerivedIndex.database ? contents.index(namedOrAliased: name.array) as? SearchIndex : nil
+    }
+}

@@ -1,0 +1,106 @@
+/// This node's copy of the definitions of search indexes, and the cursors of its clients' aggregations.
+///
+/// The definitions and aliases are the fields of one hash in a system database, so they are logged, replicated and
+/// repaired like any key. Of concurrent writes to a name, the later wins.
+import A2Base
+import A2Keyspace
+import Synchronization
+
+/// What routing and access control need of a definition. The commands add its schema. It never changes.
+open class StoredIndex: @unchecked Sendable {
+    public let name: [UInt8]
+    /// The whole definition. Nodes rebuild an index only when these change.
+    public let bytes: [UInt8]
+    public let prefixes: [[UInt8]]
+
+    public init(name: [UInt8], bytes: [UInt8], prefixes: [[UInt8]]) {
+        self.name = name
+        self.bytes = bytes
+        self.prefixes = prefixes
+    }
+
+    /// The keyspaces that may hold its documents, including those that are not open yet.
+    public func keyspaces(in map: KeyspaceMap) -> [Keyspace] {
+        map.keyspaces(inDatabase: DerivedIndex.database).filter { keyspace in
+            let strong = keyspace.definition.prefix
+            return prefixes.contains { $0.starts(with: strong) || strong.starts(with: $0) }
+        }
+    }
+}
+
+/// The rows of an aggregation that a client has yet to read. The commands add the rows.
+open class StoredCursor: @unchecked Sendable {
+    public let bytes: Int
+    public let idleMillisecondsMax: Int64
+    fileprivate var deadlineMilliseconds: Int64 = 0
+
+    public init(bytes: Int, idleMillisecondsMax: Int64) {
+        self.bytes = bytes
+        self.idleMillisecondsMax = idleMillisecondsMax
+    }
+}
+
+public final class IndexDirectory: Sendable {
+    public struct Contents: Sendable {
+        /// Ascending by name.
+        public var indexes: [StoredIndex] = []
+        /// The name of the index for each alias.
+        public var aliases: [[UInt8]: [UInt8]] = [:]
+
+        public init() {}
+
+        public func index(named name: [UInt8]) -> StoredIndex? { indexes.first { $0.name == name } }
+
+        public func index(namedOrAliased name: [UInt8]) -> StoredIndex? {
+            index(named: name) ?? aliases[name].flatMap(index(named:))
+        }
+    }
+
+    private let current = Guarded(Contents())
+    private let changes = Atomic<UInt64>(0)
+    private let cursors = Guarded<[Int64: StoredCursor]>([:])
+
+    public static var key: ByteView { ByteView("{a2}indexes") }
+    public static let cursorCountMax = 1024
+
+    /// Rises after each change of the definitions. It is 0 on a node that has never had one.
+    public var generation: UInt64 { changes.load(ordering: .acquiring) }
+    public var contents: Contents { current.withLock { $0 } }
+
+    /// The caller holds the partition of the stored definitions.
+    public func adopt(_ new: Contents) {
+        let former = current.withLock { exchange(&$0, with: new) }
+        if !former.indexes.elementsEqual(new.indexes, by: ===) { changes.add(1, ordering: .releasing) }
+    }
+
+    // MARK: Cursors
+
+    /// Returns false if the id is taken, or if there are too many cursors.
+    public func store(_ cursor: StoredCursor, as id: Int64, nowMilliseconds: Int64, _ memory: borrowing MemoryBudget)
+        -> Bool
+    {
+        let isStored = cursors.withLock { cursors in
+            guard cursors.count < Self.cursorCountMax, cursors[id] == nil else { return false }
+            cursor.deadlineMilliseconds = nowMilliseconds + cursor.idleMillisecondsMax
+            cursors[id] = cursor
+            return true
+        }
+        if isStored { memory.clientBytes.add(cursor.bytes, ordering: .relaxed) }
+        return isStored
+    }
+
+    /// Removes a cursor, so that only one thread at a time reads it.
+    public func takeCursor(_ id: Int64, _ memory: borrowing MemoryBudget, where isMeant: (StoredCursor) -> Bool)
+        -> StoredCursor?
+    {
+        let cursor = cursors.withLock { $0[id].map(isMeant) == true ? $0.removeValue(forKey: id) : nil }
+        if let cursor { memory.clientBytes.subtract(cursor.bytes, ordering: .relaxed) }
+        return cursor
+    }
+
+    func dropIdleCursors(nowMilliseconds: Int64, _ memory: borrowing MemoryBudget) {
+        for id in cursors.withLock({ $0.filter { $0.value.deadlineMilliseconds <= nowMilliseconds }.map(\.key) }) {
+            _ = takeCursor(id, memory) { $0.deadlineMilliseconds <= nowMilliseconds }
+        }
+    }
+}

@@ -1,0 +1,71 @@
+/// A set of the document numbers of one part, as a bitmap.
+struct DocumentSet {
+    private var words: [UInt64] = []
+
+    init() {}
+
+    /// Has room for the numbers below `capacity`.
+    init(capacity: Int) { words = Array(repeating: 0, count: (capacity + 63) / 64) }
+
+    var isEmpty: Bool { words.allSatisfy { $0 == 0 } }
+    var count: Int { words.reduce(0) { $0 + $1.nonzeroBitCount } }
+    var footprintBytes: Int { words.footprintBytes }
+
+    @inline(__always)
+    func contains(_ number: Int) -> Bool { number >> 6 < words.count && words[number >> 6] >> (number & 63) & 1 == 1 }
+
+    @inline(__always)
+    mutating func insert(_ number: Int) {
+        if number >> 6 >= words.count { words += repeatElement(0, count: number >> 6 + 1 - words.count) }
+        words[number >> 6] |= 1 << (number & 63)
+    }
+
+    mutating func remove(_ number: Int) {
+        if contains(number) { words[number >> 6] ^= 1 << (number & 63) }
+    }
+
+    mutating func formUnion(_ other: DocumentSet) {
+        if words.isEmpty { return self = other }
+        if words.count < other.words.count { words += repeatElement(0, count: other.words.count - words.count) }
+        for index in other.words.indices { words[index] |= other.words[index] }
+    }
+
+    mutating func formIntersection(_ other: DocumentSet) {
+        for index in words.indices { words[index] &= index < other.words.count ? other.words[index] : 0 }
+    }
+
+    func subtracting(_ other: DocumentSet) -> DocumentSet {
+        var result = self
+        for index in 0..<min(words.count, other.words.count) { result.words[index] &= ~other.words[index] }
+        return result
+    }
+
+    func filter(_ isKept: (Int) -> Bool) -> DocumentSet {
+        var result = DocumentSet(capacity: words.count * 64)
+        forEach { if isKept($0) { result.insert($0) } }
+        return result
+    }
+
+    /// In ascending order.
+    @inline(__always)
+    func forEach<Failure: Error>(_ body: (Int) throws(Failure) -> Void) throws(Failure) {
+        for index in words.indices {
+            var word = words[index]
+            while word != 0 {
+                try body(index << 6 | word.trailingZeroBitCount)
+                word &= word - 1
+            }
+        }
+    }
+}
+
+extension Array {
+    /// Without what the elements own.
+    var footprintBytes: Int { capacity * MemoryLayout<Element>.stride }
+
+    /// Grows by a quarter, where `append` would double. The arrays of an index are large and live long.
+    @inline(__always)
+    mutating func makeRoom(for added: Int) {
+        if count + added > capacity { reserveCapacity(count + added + count / 4) }
+    }
+}

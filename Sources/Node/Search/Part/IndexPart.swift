@@ -1,0 +1,214 @@
+/// One index's structures for the documents of one partition.
+///
+/// Documents are numbered densely, so that a result is a small bitmap. A changed document gets a new number, and its old
+/// entries stay until the owner rebuilds the part.
+import A2Base
+
+public final class IndexPart {
+    /// A key that has the index's type, but a value that does not fit the schema.
+    public struct Failure: Sendable {
+        public let key: [UInt8]
+        public let reason: String
+
+        public init(key: [UInt8], reason: String) {
+            self.key = key
+            self.reason = reason
+        }
+    }
+
+    /// The structures of one field. Its kind decides which of them are used.
+    struct FieldIndex {
+        var tags: InvertedIndex
+        var numbers = Column<Double>()
+        var places = Column<Coordinates>()
+        var vectors = VectorColumn()
+        /// Numbers in `IndexPart.sortKeys`.
+        var sortKeys = Column<UInt32>()
+        var missing = DocumentSet()
+
+        var footprintBytes: Int {
+            tags.footprintBytes + numbers.footprintBytes + places.footprintBytes + vectors.footprintBytes
+                + sortKeys.footprintBytes + missing.footprintBytes
+        }
+    }
+
+    let schema: Schema
+    private let seed: UInt64
+    private var keys: TermTable
+    /// The latest number of each key, and the key of each number.
+    private var documentOfKey: [UInt32] = []
+    private var keyOfDocument: [UInt32] = []
+    /// The numbers that stand for the present state of a key, and those of them that are documents. The others have
+    /// failed, or only have a deadline at which the key may become a document.
+    private var current = DocumentSet()
+    private(set) var live = DocumentSet()
+    private var failed = DocumentSet()
+    public private(set) var latestFailure: Failure?
+    private var deadlines = Column<Int64>()
+    /// Until then `removeDue` has nothing to do.
+    public private(set) var earliestDeadlineMilliseconds = Int64.max
+    private(set) var text: TextIndex
+    /// Empty until the first document, because most parts of a small index have none.
+    private(set) var fields: [FieldIndex] = []
+    private var sortKeys: TermTable
+    private var staleCount = 0
+
+    public init(_ schema: Schema, seed: UInt64) {
+        self.schema = schema
+        self.seed = seed
+        keys = TermTable(seed: seed)
+        text = TextIndex(seed: seed)
+        sortKeys = TermTable(seed: seed)
+    }
+
+    /// One more than the highest number.
+    var numberCount: Int { keyOfDocument.count }
+    public var failureCount: Int { failed.count }
+
+    public var footprintBytes: Int {
+        keys.footprintBytes + documentOfKey.footprintBytes + keyOfDocument.footprintBytes + 3 * current.footprintBytes
+            + deadlines.footprintBytes + text.footprintBytes + sortKeys.footprintBytes
+            + fields.reduce(fields.footprintBytes) { $0 + $1.footprintBytes }
+    }
+
+    /// Whether most of its entries belong to former values.
+    public var needsRebuilding: Bool { 2 * staleCount > numberCount }
+
+    // MARK: Writing
+
+    public func remove(_ key: ByteView) {
+        guard let number = keys.number(of: key).map({ Int(documentOfKey[$0]) }), current.contains(number) else {
+            return
+        }
+        current.remove(number)
+        live.remove(number)
+        failed.remove(number)
+        staleCount += 1
+    }
+
+    /// Notes a key that is no document now, but may be one after its deadline.
+    public func insertOther(_ key: ByteView, deadlineMilliseconds: Int64) {
+        _ = appendNumber(for: key, deadlineMilliseconds: deadlineMilliseconds)
+        text.append([], schema, Stemmer(language: schema.language))
+    }
+
+    /// `matches` has the values at the identifier of each field. The deadline is the first at which one may change.
+    public func insert(
+        _ key: ByteView, matches: Result<[[StoredValue]], SearchError>, deadlineMilliseconds: Int64?, stemmer: Stemmer
+    ) {
+        let number = appendNumber(for: key, deadlineMilliseconds: deadlineMilliseconds)
+        var texts: [(field: Int, values: [[UInt8]])] = []
+        do throws(SearchError) {
+            let matches = try matches.get()
+            var contents: [FieldContent] = []
+            for (field, values) in zip(schema.fields, matches) {
+                contents.append(try FieldContent(values, for: field, in: schema.keyType))
+            }
+            if fields.isEmpty { fields = schema.fields.map { _ in FieldIndex(tags: InvertedIndex(seed: seed)) } }
+            for (field, content) in contents.enumerated() {
+                if matches[field].isEmpty, schema.fields[field].has(.indexesMissing) {
+                    fields[field].missing.insert(number)
+                }
+                add(content, field: field, document: number, texts: &texts)
+            }
+            live.insert(number)
+        } catch {
+            failed.insert(number)
+            latestFailure = Failure(key: key.array, reason: error.text)
+        }
+        text.append(texts, schema, stemmer)
+    }
+
+    private func appendNumber(for key: ByteView, deadlineMilliseconds: Int64?) -> Int {
+        remove(key)
+        let number = numberCount
+        let keyNumber = keys.insert(key)
+        if keyNumber == documentOfKey.count { documentOfKey.append(0) }
+        documentOfKey[keyNumber] = UInt32(number)
+        keyOfDocument.append(UInt32(keyNumber))
+        current.insert(number)
+        if let deadlineMilliseconds {
+            deadlines.append(deadlineMilliseconds, of: number)
+            earliestDeadlineMilliseconds = min(earliestDeadlineMilliseconds, deadlineMilliseconds)
+        }
+        return number
+    }
+
+    private func add(
+        _ content: FieldContent, field: Int, document: Int, texts: inout [(field: Int, values: [[UInt8]])]
+    ) {
+        let definition = schema.fields[field]
+        switch content {
+        case .numbers(let numbers): for number in numbers { fields[field].numbers.append(number, of: document) }
+        case .places(let places): for place in places { fields[field].places.append(place, of: document) }
+        case .vectors(let vectors): for vector in vectors { fields[field].vectors.append(vector, of: document) }
+        case .strings(let strings):
+            if definition.hasSortKeys, let first = strings.first {
+                let sortKey = (definition.has(.sortsUnchanged) ? first : first.lowercased).withView {
+                    sortKeys.insert($0)
+                }
+                fields[field].sortKeys.append(UInt32(sortKey), of: document)
+            }
+            if definition.has(.noIndex) { return }
+            guard case .tag(let separator) = definition.kind else { return texts.append((field, strings)) }
+            for tag in strings.flatMap({ Self.tags(in: $0, separator: separator) })
+            where !tag.isEmpty || definition.has(.indexesEmpty) {
+                let term = fields[field].tags.insert(definition.has(.caseSensitive) ? tag : tag.lowercased)
+                fields[field].tags.add(term: term, document: document, field: 0, positions: EmptyCollection())
+            }
+        }
+    }
+
+    private static func tags(in text: [UInt8], separator: UInt8?) -> [[UInt8]] {
+        guard let separator else { return [text] }
+        return text.split(separator: separator, omittingEmptySubsequences: false).map { piece in
+            var tag = piece.drop(while: \.isSpace)
+            while tag.last?.isSpace == true { tag.removeLast() }
+            return Array(tag)
+        }
+    }
+
+    /// Removes the keys whose deadlines have come, and passes them to `body`, which has to have them read again.
+    public func removeDue(atMilliseconds now: Int64, _ body: (ByteView) -> Void) {
+        guard earliestDeadlineMilliseconds <= now else { return }
+        var earliest = Int64.max
+        let due = deadlines.documents(among: current) { deadline in
+            if deadline > now { earliest = min(earliest, deadline) }
+            return deadline <= now
+        }
+        earliestDeadlineMilliseconds = earliest
+        due.forEach { number in
+            withKey(of: number, \.array).withView { key in
+                remove(key)
+                body(key)
+            }
+        }
+    }
+
+    // MARK: Reading
+
+    @inline(__always)
+    func withKey<Result>(of document: Int, _ body: (ByteView) -> Result) -> Result {
+        keys.withTerm(Int(keyOfDocument[document]), body)
+    }
+
+    func document(of key: ByteView) -> Int? { keys.number(of: key).map { Int(documentOfKey[$0]) } }
+
+    /// Visits every key that a rebuilt part has to read.
+    public func forEachKey(_ body: (ByteView) -> Void) { current.forEach { withKey(of: $0, body) } }
+
+    public func forEachDocumentKey(_ body: (ByteView) -> Void) { live.forEach { withKey(of: $0, body) } }
+
+    public func documentCount(where isVisible: ((ByteView) -> Bool)?) -> Int { documents(where: isVisible).count }
+
+    func documents(where isVisible: ((ByteView) -> Bool)?) -> DocumentSet {
+        guard let isVisible else { return live }
+        return live.filter { withKey(of: $0, isVisible) }
+    }
+
+    /// For a numeric field, or one with sort keys.
+    func sortValue(of field: Int, in document: Int) -> Value? {
+        if schema.fields[field].isNumeric { return fields[field].numbers.firstValue(of: document).map(Value.number) }
+        return fields[field].sortKeys.firstValue(of: document).map { .text(sortKeys.withTerm(Int($0), \.array)) }
+    }
+}

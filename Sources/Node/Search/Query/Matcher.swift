@@ -1,0 +1,125 @@
+/// Evaluates a query in one part.
+import A2Base
+
+struct Matcher {
+    let part: IndexPart
+    let query: Query
+    /// For each vector of the query, the distances that have been computed, by document; otherwise NaN.
+    private(set) var distances: [[Double]]
+
+    /// The part has at least one document.
+    init(_ part: IndexPart, _ query: Query) {
+        self.part = part
+        self.query = query
+        distances = query.vectors.map { _ in [] }
+    }
+
+    /// For KNN, all that have a vector: the nearest are chosen across the parts.
+    mutating func matches(among documents: DocumentSet) -> DocumentSet {
+        let found = matches(of: query.root, among: documents)
+        guard let nearest = query.nearest else { return found }
+        return matches(of: .vectorRange(vector: nearest.vector, radius: .infinity), among: found)
+    }
+
+    mutating func matches(of node: QueryNode, among candidates: DocumentSet) -> DocumentSet {
+        var found = DocumentSet()
+        switch node {
+        case .nothing: break
+        case .everything: return candidates
+        case .optional(let inner):
+            // A range of vectors yields its distances.
+            if !query.vectors.isEmpty { _ = matches(of: inner, among: candidates) }
+            return candidates
+        case .term(let term): part.text.forEachPosting(of: query.terms[term]) { found.insert($0.document) }
+        case .tags(let field, let patterns):
+            let tags = part.fields[field].tags
+            for pattern in patterns {
+                tags.forEachTerm(matching: pattern) { tags.forEachPosting(of: $0) { found.insert($0.document) } }
+            }
+        case .numbers(let field, let range):
+            return part.fields[field].numbers.documents(among: candidates, where: range.contains)
+        case .circle(let field, let center, let radiusMeters):
+            return part.fields[field].places.documents(among: candidates) { center.meters(to: $0) <= radiusMeters }
+        case .vectorRange(let vector, let radius):
+            let distances = measure(vector, among: candidates)
+            // A radius that was read from a reply must include the vector that had this distance.
+            let isSingle = query.vectors[vector].format.element != .float64
+            return candidates.filter { distances[$0] <= (isSingle ? Double(Float(radius)) : radius) }
+        case .missing(let field): found = part.fields[field].missing
+        case .keys(let keys): for key in keys { key.withView(part.document(of:)).map { found.insert($0) } }
+        case .allOf(let nodes, let proximity):
+            found = candidates
+            for node in nodes where !found.isEmpty { found = matches(of: node, among: found) }
+            return proximity.isRestricted ? documents(in: found, having: nodes, within: proximity) : found
+        case .anyOf(let nodes): for node in nodes { found.formUnion(matches(of: node, among: candidates)) }
+        case .not(let inner): return candidates.subtracting(matches(of: inner, among: candidates))
+        case .weighted(let inner, _): return matches(of: inner, among: candidates)
+        }
+        found.formIntersection(candidates)
+        return found
+    }
+
+    /// The first evaluation of a node has the most candidates. Those for the scores repeat it with fewer.
+    private mutating func measure(_ vector: Int, among candidates: DocumentSet) -> [Double] {
+        if distances[vector].isEmpty {
+            let target = query.vectors[vector]
+            distances[vector] = part.fields[target.field].vectors.distances(
+                to: target.vector, target.format.metric, among: candidates, documentCount: part.numberCount)
+        }
+        return distances[vector]
+    }
+
+    // MARK: Phrases
+
+    private func documents(in candidates: DocumentSet, having nodes: [QueryNode], within proximity: Proximity)
+        -> DocumentSet
+    {
+        if candidates.isEmpty { return candidates }
+        let positionsByNode = nodes.map { node in
+            var positions: [Int: [Int]] = [:]
+            addPositions(of: node, among: candidates, to: &positions)
+            return positions
+        }
+        return candidates.filter { document in
+            proximity.admits(positionsByNode.compactMap { $0[document]?.sorted() })
+        }
+    }
+
+    private func addPositions(of node: QueryNode, among candidates: DocumentSet, to positions: inout [Int: [Int]]) {
+        switch node {
+        case .term(let term):
+            part.text.forEachPosting(of: query.terms[term]) { posting in
+                guard candidates.contains(posting.document) else { return }
+                posting.forEachPosition { positions[posting.document, default: []].append($0) }
+            }
+        case .allOf(let nodes, _), .anyOf(let nodes):
+            for node in nodes { addPositions(of: node, among: candidates, to: &positions) }
+        case .weighted(let inner, _): addPositions(of: inner, among: candidates, to: &positions)
+        default: break
+        }
+    }
+}
+
+extension Proximity {
+    /// Whether one position can be chosen from each ascending list. No list is empty.
+    fileprivate func admits(_ lists: [[Int]]) -> Bool {
+        guard lists.count > 1 else { return true }
+        var cursors = lists.map { _ in 0 }
+        // Each round tries the shortest span from the lowest position, and then gives that position up.
+        while true {
+            var lowest = 0
+            var end = lists[0][cursors[0]]
+            for list in 1..<lists.count {
+                while isOrdered, lists[list][cursors[list]] <= end {
+                    cursors[list] += 1
+                    if cursors[list] == lists[list].count { return false }
+                }
+                end = max(end, lists[list][cursors[list]])
+                if lists[list][cursors[list]] < lists[lowest][cursors[lowest]] { lowest = list }
+            }
+            if end - lists[lowest][cursors[lowest]] - (lists.count - 1) <= slop ?? .max { return true }
+            cursors[lowest] += 1
+            if cursors[lowest] == lists[lowest].count { return false }
+        }
+    }
+}

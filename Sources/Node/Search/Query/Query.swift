@@ -1,0 +1,63 @@
+/// A parsed query, with its fields resolved against a schema and its parameters filled in.
+struct Query {
+    var root = QueryNode.nothing
+    /// Nodes refer to these by position, so that a term has the same statistics in every part.
+    var terms: [TextTerm] = []
+    var vectors: [VectorTarget] = []
+    /// KNN: only this many matches count, those nearest to one of `vectors`.
+    var nearest: (vector: Int, count: Int)?
+}
+
+indirect enum QueryNode {
+    case nothing, everything
+    case term(Int)
+    case tags(field: Int, [TermPattern])
+    case numbers(field: Int, ClosedRange<Double>)
+    case circle(field: Int, center: Coordinates, radiusMeters: Double)
+    case vectorRange(vector: Int, radius: Double)
+    case missing(field: Int)
+    case keys([[UInt8]])
+    case allOf([QueryNode], Proximity)
+    case anyOf([QueryNode])
+    case not(QueryNode)
+    /// Matches every document, and adds to the scores of some.
+    case optional(QueryNode)
+    case weighted(QueryNode, Double)
+}
+
+/// Where the words of an intersection have to be.
+struct Proximity {
+    /// How many other words may lie between them; nil for any number.
+    var slop: Int?
+    var isOrdered = false
+
+    static var phrase: Proximity { Proximity(slop: 0, isOrdered: true) }
+
+    var isRestricted: Bool { slop != nil || isOrdered }
+}
+
+struct TextTerm {
+    let pattern: TermPattern
+    /// For each field of the schema.
+    let isInField: [Bool]
+}
+
+struct VectorTarget {
+    let field: Int
+    let format: VectorFormat
+    let vector: Vector
+    /// The name under which rows have their distance.
+    var distanceName: [UInt8]?
+}
+
+/// The arguments of a command that change how its query is read.
+struct QueryOptions {
+    var dialect = 1
+    var parameters: [[UInt8]: [UInt8]] = [:]
+    /// VERBATIM turns it off.
+    var usesStems = true
+    var dropsStopWords = true
+    var language: String?
+    var proximity = Proximity()
+    var fieldNames: [[UInt8]]?
+}

@@ -1,0 +1,161 @@
+/// Divides a query into tokens. As in Redis, punctuation without a meaning only separates words.
+import A2Base
+
+struct QueryLexer {
+    enum Token: Equatable {
+        /// Without its backslashes. A number such as -1.5 is one word.
+        case word([UInt8])
+        /// A word with a star before it, after it, or both.
+        case affix([UInt8], allowsPrefix: Bool, allowsSuffix: Bool)
+        /// The text of `w'…'`, and of `"…"`, with their backslashes.
+        case wildcard([UInt8])
+        case quoted([UInt8])
+        case fields([[UInt8]])
+        case parameter([UInt8])
+        case symbol(Unicode.Scalar)
+        case arrow, end
+    }
+
+    private let text: [UInt8]
+    /// The end of `token`.
+    private var offset = 0
+    private var tokenStart = 0
+    private var latestWord: [UInt8] = []
+    private(set) var token = Token.end
+
+    init(_ text: [UInt8]) {
+        self.text = text
+        advance()
+    }
+
+    var syntaxError: SearchError { SearchError("Syntax error at offset \(tokenStart) near \(latestWord.shown)") }
+
+    mutating func skip(_ symbol: Unicode.Scalar) -> Bool {
+        guard token == .symbol(symbol) else { return false }
+        advance()
+        return true
+    }
+
+    mutating func expect(_ symbol: Unicode.Scalar) throws(SearchError) {
+        guard skip(symbol) else { throw syntaxError }
+    }
+
+    /// Whether the byte right after the token is this one.
+    func isFollowed(by symbol: Unicode.Scalar) -> Bool { isAt(symbol) }
+
+    /// The text between the token, which has to be `opening`, and the next `closing`.
+    mutating func enclosed(by opening: Unicode.Scalar, _ closing: Unicode.Scalar) throws(SearchError) -> [UInt8] {
+        guard token == .symbol(opening), let inner = text(upTo: closing, from: offset) else { throw syntaxError }
+        advance()
+        return inner
+    }
+
+    /// After a field: an operator such as `>=`, and the text of its operand.
+    mutating func comparison() -> (relation: String, operand: [UInt8])? {
+        let start = text[offset...].drop(while: \.isSpace)
+        let relation = start.prefix { "=!<>".utf8.contains($0) }
+        guard !relation.isEmpty else { return nil }
+        let operand = start.dropFirst(relation.count).drop(while: \.isSpace)
+            .prefix { $0.isWordByte || "$+-.".utf8.contains($0) }
+        offset = operand.endIndex
+        advance()
+        return (Array(relation).shown, Array(operand))
+    }
+
+    mutating func advance() {
+        while offset < text.count {
+            tokenStart = offset
+            if let next = scanToken() { return token = next }
+            offset = tokenStart + 1
+        }
+        token = .end
+    }
+
+    /// Nil for a byte that begins no token.
+    private mutating func scanToken() -> Token? {
+        let first = Unicode.Scalar(text[offset])
+        if first == "w", isAt("'", ahead: 1), let pattern = text(upTo: "'", from: offset + 2) {
+            return .wildcard(pattern)
+        }
+        if let word = scanWordOrNumber() {
+            return scan("*") ? .affix(word, allowsPrefix: false, allowsSuffix: true) : .word(word)
+        }
+        offset += 1
+        switch first {
+        case "*":
+            return scanWordOrNumber().map { .affix($0, allowsPrefix: true, allowsSuffix: scan("*")) } ?? .symbol("*")
+        case "@":
+            var names = scanWord().map { [$0] } ?? []
+            while !names.isEmpty, isAt("|"), offset + 1 < text.count, text[offset + 1].isWordByte, scan("|") {
+                names.append(scanWord() ?? [])
+            }
+            return names.isEmpty ? nil : .fields(names)
+        case "$": return scanWord().map(Token.parameter)
+        case "\"": return text(upTo: "\"", from: offset).map(Token.quoted) ?? .symbol(first)
+        case "=": return scan(">") ? .arrow : nil
+        case "(", ")", "{", "}", "[", "]", "|", "-", "~", "%", ":", ";": return .symbol(first)
+        default: return nil
+        }
+    }
+
+    private func isAt(_ symbol: Unicode.Scalar, ahead: Int = 0) -> Bool {
+        offset + ahead < text.count && text[offset + ahead] == UInt8(ascii: symbol)
+    }
+
+    private mutating func scan(_ symbol: Unicode.Scalar) -> Bool {
+        guard isAt(symbol) else { return false }
+        offset += 1
+        return true
+    }
+
+    /// Moves past `closing` if there is one.
+    private mutating func text(upTo closing: Unicode.Scalar, from start: Int) -> [UInt8]? {
+        var end = start
+        while end < text.count, text[end] != UInt8(ascii: closing) { end += text[end] == UInt8(ascii: "\\") ? 2 : 1 }
+        guard end < text.count else { return nil }
+        offset = end + 1
+        return Array(text[start..<end])
+    }
+
+    private mutating func scanWord() -> [UInt8]? {
+        var word: [UInt8] = []
+        while offset < text.count {
+            if isAt("\\"), offset + 1 < text.count {
+                offset += 1
+            } else if !text[offset].isWordByte {
+                break
+            }
+            word.append(text[offset])
+            offset += 1
+        }
+        if word.isEmpty { return nil }
+        latestWord = word
+        return word
+    }
+
+    /// The longer of the two.
+    private mutating func scanWordOrNumber() -> [UInt8]? {
+        let start = offset
+        _ = scan("-")
+        var numberEnd = start
+        if case let digits = text[offset...].prefix(while: \.isDigit), !digits.isEmpty {
+            offset = digits.endIndex
+            let fraction = scan(".") ? text[offset...].prefix(while: \.isDigit) : []
+            numberEnd = fraction.isEmpty ? digits.endIndex : fraction.endIndex
+        }
+        offset = start
+        let word = scanWord()
+        guard numberEnd > offset else { return word }
+        offset = numberEnd
+        return Array(text[start..<numberEnd])
+    }
+}
+
+extension [UInt8] {
+    var withoutBackslashes: [UInt8] {
+        var result: [UInt8] = []
+        var rest = self[...]
+        while let byte = rest.popFirst() { result.append(byte == UInt8(ascii: "\\") ? rest.popFirst() ?? byte : byte) }
+        return result
+    }
+}

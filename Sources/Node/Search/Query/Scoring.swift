@@ -1,0 +1,112 @@
+/// Relevance. Only words score, and `*` scores 1: a tag or a range decides whether a document matches, not how well.
+import A2CIntrinsics
+
+enum Scorer: String {
+    case bm25 = "BM25STD"
+    case tfidf = "TFIDF"
+}
+
+/// The counts behind the scores, summed over the parts before any document is scored.
+struct TermStatistics {
+    private var documentCount = 0
+    private var totalLength = 0.0
+    /// For each term of the query, the number of documents that have it.
+    private var frequencies: [Int]
+
+    /// The customary constants of BM25: how soon repetitions stop counting, and how much a long text is held against it.
+    private static var saturation: Double { 1.2 }
+    private static var lengthInfluence: Double { 0.75 }
+
+    init(for query: Query) { frequencies = query.terms.map { _ in 0 } }
+
+    mutating func add(_ documents: DocumentSet, of part: IndexPart, for query: Query) {
+        documentCount += documents.count
+        documents.forEach { totalLength += Double(part.text.lengths[$0]) }
+        for (index, term) in query.terms.enumerated() {
+            var found = DocumentSet()
+            part.text.forEachPosting(of: term) { found.insert($0.document) }
+            found.formIntersection(documents)
+            frequencies[index] += found.count
+        }
+    }
+
+    /// Documents may have arrived since they were counted, so a count may be zero.
+    fileprivate func rarity(of term: Int, _ scorer: Scorer) -> Double {
+        let having = Double(max(frequencies[term], 1))
+        let all = max(Double(documentCount), having)
+        return switch scorer {
+        case .bm25: a2_logarithm(1 + (all - having + 0.5) / (having + 0.5))
+        case .tfidf: a2_binary_logarithm(1 + all / having)
+        }
+    }
+
+    fileprivate func prominence(frequency: Double, in document: Int, of text: TextIndex, _ scorer: Scorer) -> Double {
+        guard scorer == .bm25 else { return frequency / Double(text.topFrequencies[document]) }
+        let relativeLength = totalLength > 0 ? Double(text.lengths[document]) * Double(documentCount) / totalLength : 1
+        let damping = Self.saturation * (1 - Self.lengthInfluence + Self.lengthInfluence * relativeLength)
+        return frequency * (Self.saturation + 1) / (frequency + damping)
+    }
+}
+
+extension QueryNode {
+    var canScore: Bool {
+        switch self {
+        case .everything, .term: true
+        case .allOf(let nodes, _), .anyOf(let nodes): nodes.contains(where: \.canScore)
+        case .optional(let inner), .weighted(let inner, _): inner.canScore
+        default: false
+        }
+    }
+}
+
+struct Scores {
+    private let scorer: Scorer
+    private let statistics: TermStatistics
+    private var sums: [Double]
+    /// Zero between two terms.
+    private var frequencies: [Double]
+
+    init(of matches: DocumentSet, _ matcher: inout Matcher, _ scorer: Scorer, _ statistics: TermStatistics) {
+        self.scorer = scorer
+        self.statistics = statistics
+        sums = Array(repeating: 0, count: matcher.part.numberCount)
+        frequencies = sums
+        add(matcher.query.root, for: matches, weight: matcher.part.schema.score, &matcher)
+    }
+
+    /// Extreme weights must not make a score that cannot be ordered.
+    subscript(document: Int) -> Double { sums[document].isNaN ? 0 : sums[document] }
+
+    /// Adds the node's share to those of the candidates that it matches.
+    private mutating func add(_ node: QueryNode, for candidates: DocumentSet, weight: Double, _ matcher: inout Matcher)
+    {
+        switch node {
+        case .everything: candidates.forEach { sums[$0] += weight }
+        case .term(let term): add(term: term, for: candidates, weight: weight, matcher)
+        case .allOf(let nodes, _):
+            guard node.canScore else { return }
+            let matches = matcher.matches(of: node, among: candidates)
+            for node in nodes { add(node, for: matches, weight: weight, &matcher) }
+        case .anyOf(let nodes): for node in nodes { add(node, for: candidates, weight: weight, &matcher) }
+        case .optional(let inner): add(inner, for: candidates, weight: weight, &matcher)
+        case .weighted(let inner, let factor): add(inner, for: candidates, weight: weight * factor, &matcher)
+        default: break
+        }
+    }
+
+    private mutating func add(term: Int, for candidates: DocumentSet, weight: Double, _ matcher: Matcher) {
+        let part = matcher.part
+        var found = DocumentSet()
+        part.text.forEachPosting(of: matcher.query.terms[term]) { posting in
+            guard candidates.contains(posting.document) else { return }
+            found.insert(posting.document)
+            frequencies[posting.document] += Double(posting.count) * (part.schema.fields[posting.field].textWeight ?? 1)
+        }
+        let factor = weight * statistics.rarity(of: term, scorer)
+        found.forEach { document in
+            guard case let frequency = frequencies[document], frequency > 0 else { return }
+            sums[document] += factor * statistics.prominence(frequency: frequency, in: document, of: part.text, scorer)
+            frequencies[document] = 0
+        }
+    }
+}

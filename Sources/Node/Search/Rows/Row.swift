@@ -1,0 +1,116 @@
+/// A result on its way from a part to the reply, and its bytes on the way between nodes.
+import A2Base
+import A2CText
+
+public enum Value: Sendable {
+    case null
+    case number(Double)
+    case text([UInt8])
+    case list([Value])
+
+    /// As a reply has it. Like Redis, it rounds fractions to twelve digits.
+    public var text: [UInt8]? {
+        switch self {
+        case .text(let text): return text
+        case .number(let number):
+            if let integer = Int64(exactly: number) { return Array(String(integer).utf8) }
+            if number.isNaN { return Array("nan".utf8) }
+            var digits = [UInt8](repeating: 0, count: 32)
+            let count = a2_print_rounded(number, &digits)
+            return Array(digits[..<count])
+        case .null, .list: return nil
+        }
+    }
+
+    var number: Double? {
+        switch self {
+        case .number(let number): number
+        case .text(let text): text.number
+        case .null, .list: nil
+        }
+    }
+
+    var footprintBytes: Int {
+        switch self {
+        case .null, .number: 16
+        case .text(let text): 48 + text.count
+        case .list(let values): values.reduce(48) { $0 + $1.footprintBytes }
+        }
+    }
+}
+
+public struct Row: Sendable {
+    /// Decides between rows that sort alike, so that equal data gives equal pages on every node.
+    public let key: [UInt8]
+    /// By the slots of a `QueryPlan`. Nil where the document has no value.
+    public internal(set) var values: [Value?]
+    /// All fields of the document, if the plan asks for them.
+    public internal(set) var fields: [(name: [UInt8], value: [UInt8])] = []
+
+    public var footprintBytes: Int {
+        let valueBytes = values.reduce(0) { $0 + ($1?.footprintBytes ?? 16) }
+        return fields.reduce(96 + key.count + valueBytes) { $0 + 80 + $1.name.count + $1.value.count }
+    }
+}
+
+extension Row {
+    /// Fails the reader unless the row has this many values.
+    init(reading reader: inout ByteReader, slotCount: Int) {
+        key = reader.lengthPrefixed().array
+        values = (0..<slotCount).map { _ in reader.value() }
+        fields = (0..<reader.count()).map { _ in (reader.lengthPrefixed().array, reader.lengthPrefixed().array) }
+    }
+
+    func write(to bytes: inout ByteBuffer) {
+        bytes.append(lengthPrefixed: key)
+        for value in values { bytes.append(value) }
+        bytes.append(varint: fields.count)
+        for (name, value) in fields {
+            bytes.append(lengthPrefixed: name)
+            bytes.append(lengthPrefixed: value)
+        }
+    }
+}
+
+private enum ValueTag: UInt8 { case missing, null, number, text, list }
+
+extension ByteBuffer {
+    fileprivate mutating func append(lengthPrefixed bytes: [UInt8]) {
+        append(varint: bytes.count)
+        append(bytes)
+    }
+
+    /// Equal values have equal bytes.
+    mutating func append(_ value: Value?) {
+        switch value {
+        case nil: append(ValueTag.missing.rawValue)
+        case .null: append(ValueTag.null.rawValue)
+        case .number(let number):
+            append(ValueTag.number.rawValue)
+            // The sum turns -0 into 0.
+            append(littleEndian: (number + 0).bitPattern)
+        case .text(let text):
+            append(ValueTag.text.rawValue)
+            append(lengthPrefixed: text)
+        case .list(let values):
+            append(ValueTag.list.rawValue)
+            append(varint: values.count)
+            for value in values { append(value) }
+        }
+    }
+}
+
+extension ByteReader {
+    /// Only reducers make lists, and these run after the rows have been sent.
+    fileprivate mutating func value() -> Value? {
+        switch ValueTag(rawValue: byte()) {
+        case .missing: return nil
+        case .null: return .null
+        case .number: return .number(Double(bitPattern: littleEndian(UInt64.self)))
+        case .text: return .text(lengthPrefixed().array)
+        case .list, nil:
+            fail()
+            return nil
+        }
+    }
+}

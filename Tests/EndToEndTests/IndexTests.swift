@@ -1,0 +1,9 @@
+/// Search indexes on real processes: the steps are in indexes.py.
+import Testing
+
+extension EndToEnd {
+    @Suite struct Indexes {
+        @Test("Indexes survive restarts and joins, and cover spread and strong keys", arguments: ["restart", "parts"])
+        func steps(name: String) throws { try runSteps(name, of: "indexes.py") }
+    }
+}
