@@ -1,5 +1,6 @@
 /// The JSON commands that edit a number, a string, a boolean or an array in place.
 import A2Base
+import A2CIntrinsics
 import A2CRDT
 import A2JSON
 import A2Keyspace
@@ -23,6 +24,11 @@ let documentEditCommands: [Command] = [
         "JSON.NUMMULTBY", arity: 4, "key path number", "Multiplies each matching number and replies with the results.",
         conflict: newValueConflict,
         handler: { (call) throws(CommandError) in try compute(&call, .product, event: "json.nummultby") }),
+    editing(
+        "JSON.NUMPOWBY", arity: 4, "key path number",
+        "Raises each matching number to a power and replies with the results.",
+        conflict: newValueConflict,
+        handler: { (call) throws(CommandError) in try compute(&call, .power, event: "json.numpowby") }),
     editing(
         "JSON.TOGGLE", arity: 3, "key path", "Inverts each matching boolean and replies with the results.",
         conflict: newValueConflict, handler: toggle),
@@ -65,19 +71,38 @@ private func editing(
 // MARK: Scalars
 
 private enum Arithmetic {
-    case sum, product
+    case sum, product, power
 
     /// Two integers give an integer, and anything else a double. Redis lets an integer wrap around, which a2 refuses.
     func result(_ left: DocumentNumber, _ right: DocumentNumber) throws(CommandError) -> DocumentNumber {
         if case .integer(let left) = left, case .integer(let right) = right {
+            if self == .power { return .integer(try Self.power(left, right)) }
             let (result, overflow) =
                 self == .sum ? left.addingReportingOverflow(right) : left.multipliedReportingOverflow(by: right)
             guard !overflow else { throw .fixed("ERR numeric overflow") }
             return .integer(result)
         }
-        let result = self == .sum ? left.asDouble + right.asDouble : left.asDouble * right.asDouble
+        let result =
+            switch self {
+            case .sum: left.asDouble + right.asDouble
+            case .product: left.asDouble * right.asDouble
+            case .power: a2_power(left.asDouble, right.asDouble)
+            }
         guard result.isFinite else { throw .fixed("ERR result is not a number") }
         return .double(result)
+    }
+
+    /// Redis reads a negative exponent as a very large one.
+    private static func power(_ base: Int64, _ exponent: Int64) throws(CommandError) -> Int64 {
+        guard exponent >= 0 else { throw .fixed("ERR numeric overflow") }
+        var result: Int64 = 1
+        // Beyond 64 factors every base overflows, or only the parity matters.
+        for _ in 0..<min(exponent, 64 + exponent % 2) {
+            let (product, overflow) = result.multipliedReportingOverflow(by: base)
+            guard !overflow else { throw .fixed("ERR numeric overflow") }
+            result = product
+        }
+        return result
     }
 }
 
