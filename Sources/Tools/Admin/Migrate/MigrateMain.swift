@@ -103,6 +103,8 @@ private struct Move {
         }
         step(2, "forward")
         try target.configureAll(source.login(isEncrypted: server.connections[0].isEncrypted))
+        // The cluster refuses definitions while it forwards, and needs them from the moment of the switch.
+        if status["source"].isEmpty { try SourceIndexes(server).copy(to: target.connection, tool) }
         try target.run(source.command("START", options: check.strong.options))
         try awaitForwarding()
         step(3, "copy")
@@ -115,6 +117,7 @@ private struct Move {
         guard confirm() else {
             return tool.print("not switched: point all clients at the cluster, then run this command again with --yes")
         }
+        let indexes = try SourceIndexes(server)
         try target.run(["A2.MIGRATION", "SWITCH"] + (tool.has("writers-stopped") ? ["FORCE"] : []))
         let end = try awaitSwitch()
         guard end.phase == nil, end.list("switched").contains(source.order.subject) else {
@@ -122,6 +125,7 @@ private struct Move {
         }
         try forgetLogin()
         tool.print("switched: commands were held for \(end.number("pause-ms")) ms, and the cluster has the data now")
+        try indexes.copy(to: target.connection, tool)
     }
 
     func followAsReplica() throws {

@@ -76,6 +76,11 @@ struct MoveCheck {
         }
         if status.phase == nil, !source.databases.isWhole { try checkLibraries() }
         try checkUsers()
+        let indexes = try SourceIndexes(source)
+        for obstacle in indexes.obstacles { report(obstacle: obstacle) }
+        if !indexes.definitions.isEmpty {
+            tool.print("note: aliases of search indexes are not copied: add them with FT.ALIASADD after the switch")
+        }
         checkMemory(neededBytes: data.estimatedBytes, keyCount: data.keyCount)
         try judge(try readWorkload(), calls: data.calls)
     }

@@ -73,8 +73,9 @@ public struct SourceCheck {
     /// Hosted services refuse some of these questions.
     private mutating func checkServer(_ connection: Connection) throws {
         for module in try connection.call("MODULE", "LIST").elements ?? [] {
-            // a2 has JSON. Valkey and Redis 8 always list the other two, whose use shows in the commands and keys.
-            guard let name = module["name"]?.text, !["ReJSON", "json", "lua", "vectorset"].contains(name) else {
+            // a2 has JSON and search. Valkey and Redis 8 always list the other two, whose use shows in the commands and keys.
+            guard let name = module["name"]?.text, !["ReJSON", "json", "search", "lua", "vectorset"].contains(name)
+            else {
                 continue
             }
             note("a2 lacks the module \(name); that matters only if its commands or keys are listed")
