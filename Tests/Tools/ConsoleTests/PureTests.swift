@@ -119,6 +119,10 @@ import Testing
         #expect(subjects("@n") == [.node])
         #expect(subjects("@nyc GET u") == [.key])
         #expect(subjects("GET 'u") == nil)
+        for line in ["ft.search ", "FT.CURSOR READ b", "FT.ALIASADD a "] { #expect(subjects(line) == [.index]) }
+        for line in ["FT.SEARCH i @", "FT.SEARCH i * sortby "] {
+            #expect(subjects(line) == [.indexField(ofIndex: Array("i".utf8))])
+        }
         #expect(Completion("GET ké", catalog: catalog)?.word == "ké")
         #expect(Completion.commonPrefix(["user:1", "user:23"]) == "user:")
         #expect(Completion.tokens("key value [NX | XX] [EX seconds]") == ["NX", "XX", "EX"])

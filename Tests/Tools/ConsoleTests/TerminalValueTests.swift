@@ -32,6 +32,10 @@ import Testing
             ("GTE j", "did you mean GET?\n"), ("HGET h", "\nHGET key field\n"), ("GET j | cat", #"{"a":[1.50,{}]}"#),
         ]
         for (line, text) in shown { try stage.run(line, shows: text.replacing("\n", with: "\r\n")) }
+        guard kind == .a2 else { return }
+        try stage.run("FT.CREATE i SCHEMA name TEXT", shows: "OK")
+        try stage.run("FT.SEARCH i grüße", shows: "id  name\r\nh   grüße\r\n")
+        try stage.run("FT.AGGREGATE i * GROUPBY 0 REDUCE COUNT 0 AS hashes", shows: "1 of 1")
     }
 
     @Test("A long reply ends with the screen, and :more loses nothing; :watch marks what changes")

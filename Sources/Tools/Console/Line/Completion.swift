@@ -10,6 +10,9 @@ struct Completion: Equatable {
         case key
         /// A field of this hash.
         case field(ofKey: [UInt8])
+        /// A search index, and one of its fields.
+        case index
+        case indexField(ofIndex: [UInt8])
         /// A setting of the console, and one of the server.
         case setting, serverSetting
         /// A flag of a console command.
@@ -19,7 +22,7 @@ struct Completion: Equatable {
         var isWordOfServer: Bool {
             switch self {
             case .command, .subcommand, .option, .helpTopic: true
-            case .colonCommand, .node, .key, .field, .setting, .serverSetting, .flag: false
+            case .colonCommand, .node, .key, .field, .index, .indexField, .setting, .serverSetting, .flag: false
             }
         }
     }
@@ -72,6 +75,14 @@ struct Completion: Equatable {
                 found.append(.serverSetting)
             } else if Self.isField(after: texts, in: entry) {
                 found.append(.field(ofKey: words[skipped + 1]))
+            } else if entry.group == "search", entry.name != "FT.CREATE",
+                Self.parts(entry.syntax).dropFirst(max(texts.count - entry.name.split(separator: " ").count, 0)).first
+                    == "index"
+            {
+                found.append(.index)
+            } else if entry.syntax.hasPrefix("index query"), word.hasPrefix("@") || texts.last?.uppercased() == "SORTBY"
+            {
+                found.append(.indexField(ofIndex: words[skipped + 1]))
             } else if found.isEmpty {
                 found.append(.option(of: entry.name))
             }
@@ -124,7 +135,7 @@ struct Completion: Equatable {
                 found += Self.arguments(ofColonCommand: name).split { " []".contains($0) }.map(String.init).filter {
                     $0.hasPrefix(word)
                 }
-            case .key, .field, .serverSetting: break
+            case .key, .field, .index, .indexField, .serverSetting: break
             }
         }
         return found.sorted()

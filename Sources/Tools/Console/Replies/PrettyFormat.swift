@@ -32,6 +32,9 @@ struct PrettyFormat {
         case _ where name.hasPrefix("Z") && name != "ZMSCORE" && options.contains("WITHSCORES"):
             return pairs(reply, "member", "score")
         case "XRANGE", "XREVRANGE", "XCLAIM": return entries(reply)
+        case "FT.SEARCH" where options.allSatisfy { !["NOCONTENT", "WITHSCORES", "WITHSORTKEYS"].contains($0) }:
+            return results(reply, hasKeys: true)
+        case "FT.AGGREGATE": return results(reply, hasKeys: false)
         case "XREAD", "XREADGROUP": return streams(reply)
         case "XPENDING" where words.count == 3: return pendingSummary(reply)
         case "XPENDING": return rows(reply, ["id", "consumer", "idle-ms", "deliveries"])
@@ -145,6 +148,25 @@ struct PrettyFormat {
     private func records(_ reply: ReplyValue) -> Bool {
         guard let rows = reply.elements, !rows.isEmpty, rows.allSatisfy({ $0.entries != nil }) else { return false }
         table.write(.array(rows.map { .map($0.entries ?? []) }))
+        return true
+    }
+
+    /// The rows of a search or an aggregation, with a column for each field.
+    private func results(_ reply: ReplyValue, hasKeys: Bool) -> Bool {
+        var total = reply.elements?.first?.integer
+        var parts = Array(reply.elements?.dropFirst() ?? [])
+        if case .map = reply.plain {
+            total = reply["total_results"]?.integer
+            parts = (reply["results"]?.elements ?? []).flatMap {
+                [$0["id"], $0["extra_attributes"]].compactMap(\.self)
+            }
+        }
+        guard let total, !parts.isEmpty else { return false }
+        let hits = stride(from: 1, to: parts.count, by: 2).map { ReplyValue.array([parts[$0 - 1], parts[$0]]) }
+        guard hasKeys ? parts[parts.count - 1].entries != nil && entries(.array(hits)) : records(.array(parts)) else {
+            return false
+        }
+        write([ViewLine("\(hasKeys ? hits.count : parts.count) of \(total)", .dim)])
         return true
     }
 

@@ -27,10 +27,20 @@ extension ConsoleSession {
         }
     }
 
-    /// The keys, hash fields or settings that complete a word; none if the connection cannot be used.
+    /// The keys, fields, indexes or settings that complete a word; none if the connection cannot be used.
     func names(for completion: Completion, budgetMilliseconds: Int64) -> FoundNames {
         guard let connection, prompt.isPlain, !connection.needsAuthentication else { return FoundNames() }
         let pattern = Self.globEscaped(Array(completion.word.utf8)) + [UInt8(ascii: "*")]
+        func ask(_ command: [[UInt8]]) -> ReplyValue? {
+            guard (try? connection.send(command)) != nil else { return nil }
+            return reply(of: connection, before: SystemClock.monotonicMilliseconds + 2000)
+        }
+        func matching(_ names: [[UInt8]]) -> FoundNames {
+            FoundNames(
+                names: names.filter { $0.starts(with: completion.word.utf8) }.sorted {
+                    $0.lexicographicallyPrecedes($1)
+                })
+        }
         switch completion.subjects.last {
         case .key where settings.completesKeys:
             return scan(
@@ -40,9 +50,14 @@ extension ConsoleSession {
             let holders = [connection] + reachableShards(beside: connection)
             return scan(request("HSCAN", key), pattern, on: holders, budgetMilliseconds, step: 2)
         case .serverSetting:
-            guard (try? connection.send(request("CONFIG GET", pattern))) != nil else { return FoundNames() }
-            let entries = reply(of: connection, before: SystemClock.monotonicMilliseconds + 2000)?.entries ?? []
+            let entries = ask(request("CONFIG GET", pattern))?.entries ?? []
             return FoundNames(names: entries.compactMap(\.key.bytes).sorted { $0.lexicographicallyPrecedes($1) })
+        case .index: return matching(ask(request("FT._LIST"))?.elements?.compactMap(\.bytes) ?? [])
+        case .indexField(let index):
+            let fields = ask(request("FT.INFO", index))?["attributes"]?.elements ?? []
+            // In RESP2 the flags of a field follow its pairs.
+            let names = fields.compactMap { ($0.elements?.dropFirst(3).first ?? $0["attribute"])?.bytes }
+            return matching(names.map { completion.word.hasPrefix("@") ? "@".utf8 + $0 : $0 })
         default: return FoundNames()
         }
     }
