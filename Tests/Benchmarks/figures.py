@@ -669,7 +669,7 @@ def spread_table():
 
 # MARK: The tier
 
-TIER_KEYS, TIER_VALUE_BYTES, TIER_MEGABYTES = 1 << 20, 1000, 192
+TIER_KEYS, TIER_VALUE_BYTES, TIER_MEGABYTES = 1 << 19, 1000, 96
 
 
 def start_tiered(scope):

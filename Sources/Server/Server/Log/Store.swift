@@ -146,6 +146,10 @@ final class Store: Sendable {
     /// Loads the node's data into the partitions, and prepares the log for writing.
     func load(into shared: ProcessState) throws(StoreFailure) -> RecoveredState {
         let settings = shared.node.settings
+        // With a tier this can take many minutes, in which the log would otherwise be empty.
+        if settings.hasTier, !directory.value.isNew {
+            logger.notice("reading the snapshot and the log into the tier; clients can connect afterwards")
+        }
         let found: (start: StartingPoint, log: RecoveredLog)
         do throws(StorageError) {
             found = try recover(threads: Thread.coreCount, snapshotsChecked: settings.integer(.snapshotKeep))
