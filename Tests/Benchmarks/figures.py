@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -B
 """Measures a2 against Valkey, Redis and etcd, and prints Tests/Figures.md.
 
-    Tests/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table deployed|cpu|memory|strong|spread|tier] [--only TEXT] [--rounds N]
+    Tests/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table deployed|cpu|memory|strong|spread|tier|search] [--only TEXT] [--rounds N]
 
 Needs a release build, redis-py, redis-benchmark, etcd and kvrocks in PATH, 8 GB of memory and an idle Linux machine. Takes about twelve
 minutes on two cores.
@@ -762,11 +762,49 @@ def tier_table():
         p99 of {latency:.2f} ms, with {blocking_loads} blocking loads. The goal is 2 ms.""")
 
 
+# MARK: Search
+
+VECTORS, DIMENSIONS, QUERIES = 200_000, 384, 20
+
+
+def binary(*words):
+    words = [word if isinstance(word, bytes) else str(word).encode() for word in words]
+    return b"*%d\r\n" % len(words) + b"".join([b"$%d\r\n%s\r\n" % (len(word), word) for word in words])
+
+
+def search_table():
+    print_text(f"""One node with {VECTORS:,} random vectors of {DIMENSIONS} dimensions, and queries for the ten nearest by cosine.
+        a2 builds no graph: a query scans every vector, so its time grows linearly with their number.""")
+    noise = [random.gauss(0, 1) for _ in range(VECTORS + DIMENSIONS)]
+    packed = struct.pack(f"<{len(noise)}f", *noise)
+    targets = [[random.gauss(0, 1) for _ in range(DIMENSIONS)] for _ in range(QUERIES)]
+    pack = struct.Struct(f"<{DIMENSIONS}f").pack
+    with contextlib.ExitStack() as scope:
+        server = start_a2(scope)
+        server.send(encode(*f"FT.CREATE i SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC COSINE".split()))
+        for start in range(0, VECTORS, 1000):
+            server.send(b"".join(binary("HSET", at, "v", packed[4 * at:4 * (at + DIMENSIONS)]) for at in range(start, start + 1000)))
+        # These are far nearer to their target than any random vector can be.
+        for (number, target), copy in itertools.product(enumerate(targets), range(10)):
+            server.send(binary("HSET", f"near:{number}:{copy}", "v", pack(*(part + random.gauss(0, 1) for part in target))))
+
+        def found(number):
+            words = "*=>[KNN 10 @v $target]", "NOCONTENT", "DIALECT", 2, "PARAMS", 2, "target", pack(*targets[number])
+            return server.send(binary("FT.SEARCH", "i", *words)).count(b"near:%d:" % number)
+
+        found(0)
+        before = server.cpu_microseconds
+        recall = sum(map(found, range(QUERIES))) / (10 * QUERIES)
+        print_head("", "measured")
+        print_row("CPU time of a query", f"{(server.cpu_microseconds - before) / QUERIES / 1000:.0f} ms")
+        print_row("recall", f"{recall:.2f}")
+
+
 # MARK: The page
 
 TABLES = {"deployed": ("As deployed", deployed_table), "cpu": ("CPU", cpu_table), "memory": ("Memory", memory_table),
           "strong": ("Strong keyspaces", strong_table), "spread": ("Spread data", spread_table),
-          "tier": ("More data than memory", tier_table)}
+          "tier": ("More data than memory", tier_table), "search": ("Vector search", search_table)}
 
 
 def require_idle_machine():
