@@ -13,6 +13,8 @@ extension Executor {
         func lend(_ index: Int, to body: (UnsafeMutablePointer<Partition>) -> Void) {
             guard !reserved.contains(index), acquireUnlessParked(index) else { return }
             body(node.partitions[index])
+            // Upkeep has a quarter of a loop's time, in which it cannot keep up with a join.
+            if node.isLoading { node.partitions[index].returnSpilledMemory() }
             locking.release(index)
         }
         let count = Slots.partitionCount
@@ -82,5 +84,14 @@ extension ColdStore {
             lend(frame.partition) { request.add(keysOf: frame.records, in: $0) }
         }
         return fetch(request)
+    }
+}
+
+extension UnsafeMutablePointer<Partition> {
+    /// Compacts the partition after a step of spilling. This can take milliseconds, so no client may be waiting.
+    func returnSpilledMemory() {
+        while pointee.freeAbandoned(bucketsMax: 4096) {}
+        // A pass holds a part of its partition twice, so passes in all partitions at once would exceed the limit.
+        while pointee.compact(stepsMax: 4096) {}
     }
 }

@@ -119,9 +119,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
             index, body in
             body(partitions[first + index * step])
             // No loop runs yet that would return the memory.
-            _ = partitions[first + index * step].pointee.freeAbandoned(bucketsMax: 128)
-            // A pass holds a part of its partition twice, so passes in all partitions at once would exceed the limit.
-            while partitions[first + index * step].pointee.compact(stepsMax: 4096) {}
+            partitions[first + index * step].returnSpilledMemory()
         }
     }
 
