@@ -891,7 +891,7 @@ complete -c a2 -n '__a2_is bench chaos' -l dir -x -a '(__fish_complete_directori
 complete -c a2 -n '__a2_is bench chaos' -l duration -x -d 'Duration of the run, which is extended until each fault has occurred once. Default: 60s.'
 complete -c a2 -n '__a2_is bench chaos' -l rate -x -d 'The most calls per second of all clients. Default: 300.'
 complete -c a2 -n '__a2_is bench chaos' -l seed -x -d 'Random seed of the faults and the commands.'
-complete -c a2 -n '__a2_is bench chaos' -l faults -x -d 'The faults to choose from: kill (SIGKILL), pause (SIGSTOP), cut (a network partition), slow (delayed links), disk (a full disk), clock (a step of up to ten seconds), join, leave, and lose (a member stops for good in the last part of the run, and is not removed). Default: all.'
+complete -c a2 -n '__a2_is bench chaos' -l faults -x -d 'The faults to choose from: kill (SIGKILL), pause (SIGSTOP), cut (a network partition), slow (delayed links), disk (a full disk), memory (the nodes with a tier spill all they can, and refuse writes), clock (a step of up to ten seconds), join, leave, and lose (a member stops for good in the last part of the run, and is not removed). Default: all.'
 complete -c a2 -n '__a2_is bench chaos' -l plant -x -d 'Test the checks: lost-write deletes an acknowledged write, and stale-read shows a client an overwritten value of a strong key. The run then has to fail.'
 complete -c a2 -n '__a2_is bench chaos' -l drain-timeout -x -d 'Time limit for the cluster to recover after a fault. Default: 60s.'
 complete -c a2 -n '__a2_is bench chaos' -l json -r -F -d 'Write a full report as JSON; - is standard output.'
