@@ -9,6 +9,15 @@ public struct InfoText: Sendable, Equatable {
     public struct Section: Sendable, Equatable {
         public let name: String
         public internal(set) var fields: [Field] = []
+
+        /// The fields as a JSON object can hold them. The values of a repeated name, such as `module`, share one field.
+        public var distinctFields: [Field] {
+            let values = Dictionary(grouping: fields, by: \.name)
+            var seen: Set<String> = []
+            return fields.filter { seen.insert($0.name).inserted }.map { field in
+                Field(name: field.name, value: values[field.name, default: []].map(\.value).joined(separator: ";"))
+            }
+        }
     }
 
     public private(set) var sections: [Section] = []

@@ -150,7 +150,7 @@ enum NodeVerb {
                         for section in page.info.sections {
                             json.key(section.name.lowercased())
                             json.object { json in
-                                for field in section.fields {
+                                for field in section.distinctFields {
                                     json.key(field.name)
                                     json.value(field.value)
                                 }

@@ -65,7 +65,7 @@ enum RunJSON {
     private static func server(_ facts: ServerFacts) -> JSONValue {
         func info(_ info: InfoText?) -> JSONValue {
             guard let info else { return .null }
-            return .object(info.sections.flatMap(\.fields).map { .init($0.name, .text($0.value)) })
+            return .object(info.sections.flatMap(\.distinctFields).map { .init($0.name, .text($0.value)) })
         }
         return [
             "target": .text(facts.target.name), "version": .text(facts.before?.version),
