@@ -9,7 +9,7 @@ sys.path.append(TRANSCRIPTS)
 import record
 
 # These are about the node that is asked, or keys that only it serves.
-TRANSCRIPTS_OF_ONE_NODE = "operation-valkey9.txt", "hotkeys-redis8.txt", "quotas.txt"
+TRANSCRIPTS_OF_ONE_NODE = "operation-valkey9.txt", "hotkeys-redis8.txt", "quotas.txt", "search-transaction.txt"
 
 
 def patiently(condition, seconds=900):
