@@ -4,7 +4,7 @@ import A2Keyspace
 import A2NodeState
 import A2RESP
 
-/// What one command does with the parts of an index.
+/// The work of one command on the parts of an index.
 class IndexTask {
     struct Setting {
         let node: Node

@@ -6,7 +6,7 @@ import A2Base
 import A2Keyspace
 import Synchronization
 
-/// What routing and access control need of a definition. The commands add its schema. It never changes.
+/// An immutable index definition, as routing and access control see it. The commands add its schema.
 open class StoredIndex: @unchecked Sendable {
     public let name: [UInt8]
     /// The whole definition. Nodes rebuild an index only when these change.

@@ -1,7 +1,7 @@
 /// The values of one field of one document, checked against the field's type.
 import A2Base
 
-/// What a document has at a field's identifier. A hash has only strings.
+/// The value of a document at a field's identifier. A hash has only strings.
 public enum StoredValue {
     case string([UInt8])
     case number(Double)

@@ -2,7 +2,7 @@
 import A2Base
 
 public struct QueryPlan {
-    /// What a reply to FT.SEARCH has for a row, apart from its key.
+    /// The parts of a row in a reply to FT.SEARCH, apart from its key.
     public struct HitFormat: Sendable {
         public internal(set) var hasContent = true
         public internal(set) var scoreSlot: Int?

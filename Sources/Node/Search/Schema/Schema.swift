@@ -1,4 +1,4 @@
-/// What FT.CREATE defines: which keys are documents, and how their fields are indexed.
+/// The schema of an index: which keys are documents, and how their fields are indexed.
 import A2Base
 
 public struct Schema: Sendable {
