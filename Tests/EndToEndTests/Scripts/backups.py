@@ -58,6 +58,7 @@ def directory():
     store = schedule(node, "--key-file right")
     check_key_is_hidden(node, tool("backup key right").strip())
     fill(node)
+    assert node.call("FT.CREATE hashes PREFIX 1 hash SCHEMA a NUMERIC") == node.call("FT.ALIASADD current hashes") == b"OK"
     before = moment()
     node.call("FLUSHALL"), node.call("SET later recognizable")
     await_backup(store), await_backup(store)
@@ -79,6 +80,8 @@ def directory():
     assert "6 keys" in tool(restore + f"right --until {before}")
     check_filled(target)
     assert "has keys already" in tool(restore + "right", 1)
+    assert target.call("FT.SEARCH current * NOCONTENT") == [1, b"hash"]
+    assert "6 keys" in tool(restore + f"right --until {before} --force")
 
 
 def small_target():
