@@ -61,6 +61,7 @@ final class ReturnCopier {
         }
         queue(for: connections[...])
         try flush()
+        try defineIndexes()
         evictionCounts = try readEvictionCounts()
         for partition in 0..<Slots.partitionCount {
             for database in databases { try copy(database, of: partition) }
@@ -70,6 +71,23 @@ final class ReturnCopier {
             try ReplicaFailure.wrapping {
                 try flush()
                 try progress(keyCount)
+            }
+        }
+    }
+
+    /// The flush has dropped the source's search indexes. A refusal only warns, because the source may lack search.
+    private func defineIndexes() throws {
+        let commands = host.node.cluster.indexes.contents.commands
+        guard !commands.isEmpty, databases.contains(DerivedIndex.database) else { return }
+        encoder.commands.select(DerivedIndex.database)
+        queue(for: connections[...])
+        try flush()
+        for connection in connections {
+            for command in commands {
+                let reply = try connection.call(command, timeoutMilliseconds: Self.replyMilliseconds)
+                // The shards of a Redis Cluster may pass a definition on to each other.
+                guard let reason = reply.errorText, !reason.hasSuffix("already exists") else { continue }
+                host.warn("\(connection.endpoint) refuses a search index, so define it there by hand: \(reason)")
             }
         }
     }
