@@ -185,6 +185,8 @@ def settings_and_audit():
     assert "no key of its own" in tool(f"cluster rotate password --node :{first.port}", 1)
 
     first.call("ACL SETUSER shop on >pass >hidden ~* +@all -config")
+    for rules in "~* >hidden", "(>hidden)":
+        first.call("ACL SETUSER quoted", rules)
     shop = second.user("shop")
     for line in "AUTH hidden hidden", "CONFIG SET masterauth hidden", "MULTI", "FLUSHDB", "EXEC", "MULTI", "SAVE", "DISCARD", "SET k v":
         shop(line)

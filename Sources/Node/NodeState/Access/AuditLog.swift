@@ -158,6 +158,9 @@ extension CommandSpec {
                 "on", "off", "nopass", "reset", "resetpass", "resetkeys", "resetchannels", "allkeys", "allchannels",
                 "allcommands", "nocommands", "clearselectors",
             ]
+            // Several rules in one argument are an error, but a failed command is recorded too.
+            let parts = rule.utf8.split { $0 <= UInt8(ascii: " ") || $0 == UInt8(ascii: "(") }
+            if parts.contains(where: { "><#!".utf8.contains($0.first ?? 0) }) { return true }
             return index > 2 && !keywords.contains(rule) && rule.first.map("+-~%&(".contains) != true
         case "a2.invite": return index > 1
         case "function|load", "function|restore": return index > 1 && arguments[index].count > "replace".count
