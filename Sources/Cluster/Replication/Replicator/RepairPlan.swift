@@ -45,17 +45,7 @@ struct RepairPlan {
 
     /// The need's index, or its insertion point.
     private func place(partition: Int, link: Int) -> Int {
-        var low = 0
-        var high = needs.count
-        while low < high {
-            let middle = (low + high) / 2
-            if (needs[middle].partition, needs[middle].link) < (partition, link) {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        return low
+        (0..<needs.count).firstSorted { (needs[$0].partition, needs[$0].link) >= (partition, link) }
     }
 
     func isNeeded(link: Int, ofOrigin: Bool, except ignored: PartitionSet = PartitionSet()) -> Bool {

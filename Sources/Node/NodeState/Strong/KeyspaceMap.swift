@@ -26,13 +26,7 @@ extension KeyspaceID {
 extension Array {
     /// The number of elements that satisfy `isBefore`, all of which have to come first.
     func countLeading(where isBefore: (Element) -> Bool) -> Int {
-        var low = 0
-        var high = count
-        while low < high {
-            let middle = (low + high) / 2
-            if isBefore(self[middle]) { low = middle + 1 } else { high = middle }
-        }
-        return low
+        indices.firstSorted { !isBefore(self[$0]) }
     }
 }
 

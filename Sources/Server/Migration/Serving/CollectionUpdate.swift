@@ -104,13 +104,7 @@ struct CollectionUpdate {
 
     /// The number of a list's leading elements whose names meet the condition.
     private func countElements(while isLeading: (ByteView) -> Bool) -> Int {
-        var low = 0
-        var high = collection.count
-        while low < high {
-            let middle = (low + high) / 2
-            if isLeading(collection.element(at: middle).name) { low = middle + 1 } else { high = middle }
-        }
-        return low
+        (0..<collection.count).firstSorted { !isLeading(collection.element(at: $0).name) }
     }
 
     // MARK: Streams
