@@ -22,7 +22,7 @@ public final class ExpiredRemoval {
     /// Cells in which a concurrent DEL has left only an EXPIRE, by their latest stamp. No scan finds them, because
     /// their entries have no deadline.
     private var orphans = StampQueue<DatabaseKey>()
-    /// The cursor of `searchExpired`.
+    /// The cursor of `search`.
     private var database = 0
     private var position: UInt64 = 0
 

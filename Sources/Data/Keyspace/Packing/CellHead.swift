@@ -34,9 +34,6 @@ struct CellHead {
         isOfStream ? stamp >> 22 &+ drift : prefix == SequenceName.leftPrefix ? ~(stamp &+ drift) : stamp &+ drift
     }
 
-    /// An upper bound on the length of a link.
-    static var linkBytesMax: Int { 84 }
-
     /// Changes the stamp, which must be zero, and keeps the name.
     mutating func setStamp(_ new: Stamp) {
         stamp = new.rawValue
