@@ -184,7 +184,7 @@ struct QueryBuilder {
         let excluded = [UInt8(ascii: "(")] + operand
         switch relation {
         case "==": return try range(name, [operand])
-        case "!=": return anyOf([try comparison(name, "<", operand), try comparison(name, ">", operand)])
+        case "!=": return try range(name, [operand]).map(QueryNode.not)
         case ">", ">=": return try range(name, [relation == ">" ? excluded : operand, Array("inf".utf8)])
         case "<", "<=": return try range(name, [Array("-inf".utf8), relation == "<" ? excluded : operand])
         default: return nil
