@@ -158,4 +158,15 @@ extension [UInt8] {
         while let byte = rest.popFirst() { result.append(byte == UInt8(ascii: "\\") ? rest.popFirst() ?? byte : byte) }
         return result
     }
+
+    /// For a tag in a parameter. As in Redis, a backslash stays before a letter or a digit.
+    var withUnescapedPunctuation: [UInt8] {
+        var result: [UInt8] = []
+        var rest = self[...]
+        while let byte = rest.popFirst() {
+            let precedesPunctuation = rest.first?.isWordByte == false || rest.first == UInt8(ascii: "_")
+            result.append(byte == UInt8(ascii: "\\") && precedesPunctuation ? rest.removeFirst() : byte)
+        }
+        return result
+    }
 }

@@ -185,7 +185,9 @@ struct QueryParser {
                 tag = text.withoutBackslashes
                 lexer.advance()
             } else {
+                let token = lexer.token
                 tag = try word()
+                if case .parameter = token { tag = tag.withUnescapedPunctuation }
                 while case .word = lexer.token { tag += [UInt8(ascii: " ")] + (try word()) }
             }
             if tag.isEmpty, let field, !builder.schema.fields[field].has(.indexesEmpty) { throw .emptyIsNotIndexed }
