@@ -208,7 +208,7 @@ public final class RemoteBatch {
     private func noteSourceCommand(
         _ command: Command.Reference, arguments: Arguments, session: UnsafeMutablePointer<Session>
     ) {
-        if session.pointee.access != nil, [.script, .sort, .index].contains(command.pointee.reach) {
+        if session.pointee.access != nil, SourceRoute.needsLogin(command, arguments) {
             sourceLogin = [session.pointee.user.name, session.pointee.source.password]
         }
         guard session.pointee.tracking != nil, !command.pointee.flags.contains(.write) else { return }

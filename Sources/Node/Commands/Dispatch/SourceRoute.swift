@@ -54,6 +54,8 @@ public enum SourceRoute {
             return flags.contains(.write) ? .refused(.needsSwitch) : command.pointee.hasKeys ? .copy : .unaffected
         }
         if case .wait = command.pointee.spread { return .source }
+        // The source has run the aggregation.
+        if usesCursor(arguments) { return .source }
         // Subscriptions stay here, and `MoveMember` brings them the source's messages.
         if flags.contains(.pubsub) { return flags.mayWrite ? .source : .unaffected }
         switch reach {
@@ -64,6 +66,13 @@ public enum SourceRoute {
         default: return .source
         }
     }
+
+    /// Such a command uses keys that it does not name, so the source has to check the rules of a restricted user.
+    public static func needsLogin(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
+        [.script, .sort, .index].contains(command.pointee.reach) || usesCursor(arguments)
+    }
+
+    private static func usesCursor(_ arguments: Arguments) -> Bool { arguments.isWord(0, "ft.cursor") }
 
     /// Such a command must not run at the source with the node's login, so no forwarded transaction may contain it.
     public static func managesServer(_ command: Command.Reference) -> Bool {

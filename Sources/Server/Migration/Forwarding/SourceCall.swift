@@ -52,7 +52,8 @@ struct SourceCall {
             selectedDatabase = KeyspaceRoute.database(arguments[1]) ?? selectedDatabase
         }
         if flags.contains(.runsScript) { scriptArguments.append(commands[commands.count - 1][1]) }
-        if isTransaction { return }
+        // Any shard answers a query for its whole cluster.
+        if isTransaction || command.pointee.reach == .index { return }
         if case .everyHome(let rule) = command.pointee.spread {
             shards = Array(primaries.indices)
             merge = ReplyMerge(rule, order: [])
