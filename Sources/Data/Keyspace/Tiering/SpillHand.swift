@@ -113,6 +113,12 @@ private struct SpillRule {
             bytes + entry.keyLength + cellCount * Self.imageOverheadBytes <= recordBytesMax,
             entry.kind != .collection || entry.isClosed || isPlain(entry.collection)
         else { return nil }
+        // The stray edits of a cold document would never be removed.
+        if entry.valueType.hasRootCell, !entry.isClosed,
+            partition.pointee.collections.strayEdits.isScheduled(entry.collection)
+        {
+            return nil
+        }
         guard partition.pointee.collections.mayBeContested else { return bytes }
         let values = partition.pointee.values(database, entry.key, partition.pointee.hash(of: entry.key))
         return values.first { $0.address != entry.address } == nil ? bytes : nil
@@ -124,7 +130,7 @@ private struct SpillRule {
         case .shared: return (entry.block.count, 1)
         case .collection:
             let rules = entry.valueType.rules
-            if rules.hasStreamCells || rules.limitsWrites || entry.valueType.hasRootCell { return nil }
+            if rules.hasStreamCells || rules.limitsWrites { return nil }
             if entry.isClosed { return (entry.storedValueLength, 1) }
             return (entry.collection.footprintBytes(samplesMax: Table.samplesDefault), entry.collection.count + 1)
         case .integer, .cold, .general, .counter: return nil
