@@ -29,7 +29,7 @@ struct PinnedRecords {
     private var queue: [ColdID] = []
     private var queueHead = 0
     private var idleReaders: [WakeUp] = []
-    private var readerCount = 0
+    private var readerCount = 1
     /// The records that a reader takes at once.
     let batchCountMax: Int
     /// A disk with a latency of a millisecond serves at least 32,000 reads a second to this many.
@@ -73,15 +73,18 @@ struct PinnedRecords {
 
     // MARK: Readers
 
-    /// The readers to wake for newly queued records, and the number to start.
-    mutating func recruit(for recordCount: Int) -> (idle: [WakeUp], newCount: Int) {
-        let count = (recordCount + batchCountMax - 1) / batchCountMax
-        let idle = Array(idleReaders.suffix(count))
+    /// The readers to wake for newly queued records.
+    mutating func recruit(for recordCount: Int) -> [WakeUp] {
+        let idle = Array(idleReaders.suffix((recordCount + batchCountMax - 1) / batchCountMax))
         idleReaders.removeLast(idle.count)
-        // Starting a thread delays the caller, so the pool grows in small steps.
-        let newCount = min(count - idle.count, readersMax - readerCount, 2)
-        readerCount += newCount
-        return (idle, newCount)
+        return idle
+    }
+
+    /// Returns whether the caller has to start a reader, so that one is free for the next record.
+    mutating func addSpareReader() -> Bool {
+        guard idleReaders.isEmpty, readerCount < readersMax else { return false }
+        readerCount += 1
+        return true
     }
 
     mutating func noteReaderFailed() { readerCount -= 1 }

@@ -61,7 +61,6 @@ public final class Tier: Sendable {
     /// The threads run for the life of the process. `onRoom` is called whenever the store has caught up.
     public func start(onRoom: @escaping @Sendable () -> Void) throws(SystemError) {
         _ = try Thread.start(name: "a2-tier-writer") { TierWriter(self).run(onRoom: onRoom) }
-        _ = change { $0.pinned.recruit(for: 1) }
         try startReader()
     }
 
@@ -161,8 +160,7 @@ public final class Tier: Sendable {
             for id in ids where state.pinned.pin(id, for: group) { queuedCount += 1 }
             return state.pinned.recruit(for: queuedCount)
         }
-        for reader in readers.idle { reader.signal() }
-        for _ in 0..<readers.newCount where (try? startReader()) == nil { change { $0.pinned.noteReaderFailed() } }
+        for reader in readers { reader.signal() }
         group.leave()
     }
 
@@ -172,6 +170,13 @@ public final class Tier: Sendable {
         for start in stride(from: 0, to: ids.count, by: Self.waitedRecordsMax) {
             pin(ids[start...].prefix(Self.waitedRecordsMax)) { done.signal() }
             done.waitAndClear()
+        }
+    }
+
+    /// Only readers call this, because a thread inherits its priority, and that of the snapshot's thread is low.
+    func keepSpareReader() {
+        if change({ $0.pinned.addSpareReader() }), (try? startReader()) == nil {
+            change { $0.pinned.noteReaderFailed() }
         }
     }
 

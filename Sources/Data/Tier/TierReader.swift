@@ -36,6 +36,7 @@ final class TierReader {
             }
         }
         if reads.isEmpty { return }
+        tier.keepSpareReader()
         let (payloads, microseconds) = tier.timed { () throws(TierFailure) in try readPayloads(reads) }
         finish { state, groups in
             for (read, payload) in zip(reads, payloads) {
