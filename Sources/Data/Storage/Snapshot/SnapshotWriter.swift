@@ -18,6 +18,8 @@ public struct SnapshotEncoder: ~Copyable {
     private var isFinished = false
     fileprivate var zstd: Zstd?
     fileprivate var savedBytes = 0
+    /// The large blocks since the last one that got smaller.
+    private var incompressibleCount = 0
 
     public init(_ header: SnapshotHeader, partitionsMax: Int = 1 << 16) {
         precondition(partitionsMax > 0 && partitionsMax <= 1 << 16, "\(partitionsMax) partitions")
@@ -47,7 +49,7 @@ public struct SnapshotEncoder: ~Copyable {
             let length = min(piece.count - done, SnapshotBlock.contentBytesMax)
             var flags = done + length < piece.count ? SnapshotBlock.continues : 0
             var content = piece.slice(done, length)
-            if zstd?.compress(content, into: &compressed) == true {
+            if compress(content, into: &compressed) {
                 flags |= SnapshotBlock.isCompressed
                 content = compressed.view
                 savedBytes += length - content.count
@@ -57,6 +59,14 @@ public struct SnapshotEncoder: ~Copyable {
             compressed.removeAll()
             done += length
         } while done < piece.count
+    }
+
+    /// Values that are compressed or encrypted already would cost time for nothing, so only samples of them are tried.
+    private mutating func compress(_ content: ByteView, into compressed: inout ByteBuffer) -> Bool {
+        let isWorthTrying = incompressibleCount < 16 || incompressibleCount % 16 == 0
+        let isSmaller = isWorthTrying && zstd?.compress(content, into: &compressed) == true
+        if content.count >= 16 << 10 { incompressibleCount = isSmaller ? 0 : incompressibleCount + 1 }
+        return isSmaller
     }
 
     /// Marks the partition as complete.
