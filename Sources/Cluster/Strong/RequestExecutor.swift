@@ -267,7 +267,9 @@ public final class RequestExecutor {
         case .walk(let walk):
             walk.partitionCount = 1
             executor.partitions[0].pointee.exportOwnStamps()
-            while !executor.stepWalk(walk, bucketsMax: .max) {}
+            while !executor.stepWalk(walk, bucketsMax: .max) {
+                if let request = walk.wantedValues.take() { walk.fetch = node.memory.tier?.fetch(request) }
+            }
             executor.finishWalk(walk, command, arguments, reply: reply, session: session)
         case .block(let waiter): run.waiter = waiter
         case .host(.migrate(let request)): reply.pointee.bulk(bytes: request.encodedRound)

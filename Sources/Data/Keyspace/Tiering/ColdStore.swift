@@ -3,6 +3,7 @@
 /// The server's store is a file. No operation can fail, because a value that cannot be read must never look like a
 /// missing key. The process ends instead.
 import A2Base
+import Synchronization
 
 /// The number of a record. It may be given to another record once this one is released.
 public struct ColdID: Hashable, Sendable {
@@ -61,13 +62,19 @@ public final class ColdStore: Sendable {
     public func fetch(_ request: ColdRequest) -> ColdFetch? {
         if request.isEmpty { return nil }
         operations.pin(request.ids, nil)
-        return ColdFetch(request, self)
+        let fetch = ColdFetch(request, self)
+        fetch.hasRecords.store(true, ordering: .releasing)
+        return fetch
     }
 
-    /// `completion` is called once, on any thread, and possibly before this returns.
+    /// Never waits. `completion` is called once, on any thread, and possibly before this returns.
     public func beginFetch(_ request: ColdRequest, completion: @escaping @Sendable () -> Void) -> ColdFetch {
-        operations.pin(request.ids, completion)
-        return ColdFetch(request, self)
+        let fetch = ColdFetch(request, self)
+        operations.pin(request.ids) {
+            fetch.hasRecords.store(true, ordering: .releasing)
+            completion()
+        }
+        return fetch
     }
 }
 
@@ -75,6 +82,9 @@ public final class ColdStore: Sendable {
 public final class ColdFetch: Sendable {
     public let request: ColdRequest
     private let store: ColdStore
+    fileprivate let hasRecords = Atomic(false)
+
+    public var isComplete: Bool { hasRecords.load(ordering: .acquiring) }
 
     fileprivate init(_ request: ColdRequest, _ store: ColdStore) {
         self.request = request

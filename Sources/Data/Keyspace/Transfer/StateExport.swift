@@ -49,7 +49,7 @@ public struct StateExport: Sendable {
         static var bucketsMax: Int { 1024 }
     }
 
-    /// With `readsAhead`, the caller follows each slice with `fetchAhead`.
+    /// With `readsAhead`, the caller follows each slice with `fetchAhead` or `takeWantedValues`.
     public init(_ request: StateRequest, readsAhead: Bool = false) {
         self.request = request
         if readsAhead { readAhead = ReadAhead() }
@@ -133,6 +133,9 @@ public struct StateExport: Sendable {
         guard let (wanted, store) = readAhead?.wanted.take() else { return }
         readAhead?.fetch = store.fetch(wanted)
     }
+
+    /// The cold values of the next slice, for a caller that fetches them itself.
+    public mutating func takeWantedValues() -> ColdRequest? { readAhead?.wanted.take()?.request }
 
     /// A string that the receiver has needs only its name.
     private func needsValue(of stub: Entry, _ partition: UnsafeMutablePointer<Partition>) -> Bool {

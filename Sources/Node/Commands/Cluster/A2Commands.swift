@@ -68,7 +68,7 @@ private func export(_ call: inout Invocation) throws(CommandError) {
 /// Exports a partition in slices bounded in buckets and bytes. The output blocks are sent as they are, because
 /// concatenating them would stall the event loop.
 private final class ExportWalk: Walk {
-    private var export = StateExport(.everything)
+    private var export = StateExport(.everything, readsAhead: true)
     private var hasHead = false
     private var blocks: [CountedBlock] = []
     private var byteCount = 0
@@ -100,6 +100,8 @@ private final class ExportWalk: Walk {
                 partition = nil
                 break
             }
+            wantedValues = export.takeWantedValues()
+            if wantedValues != nil { break }
         }
         blocks.append(.copying(output.view))
         byteCount += output.count

@@ -1,5 +1,6 @@
 /// Work that a handler leaves to the executor or the event loop.
 import A2Base
+import A2Keyspace
 import A2NodeState
 
 /// Every command resets its effect, so large payloads are indirect: they would make that a call that releases them.
@@ -40,6 +41,10 @@ open class Walk {
 
     /// Nil for all partitions.
     public private(set) var covered: PartitionSet?
+
+    /// The cold values that the next visit needs. Unless its caller fetches them, that visit waits for the disk.
+    public var wantedValues: ColdRequest?
+    public var fetch: ColdFetch?
 
     public init() {}
 

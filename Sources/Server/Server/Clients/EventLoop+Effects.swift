@@ -195,7 +195,7 @@ extension EventLoop {
     private func start(
         _ walk: Walk, command: Command.Reference, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
     ) {
-        if advance(walk) {
+        if advance(walk, of: connection) {
             executor.finishWalk(
                 walk, command, arguments, reply: connection.reply, session: connection.session)
             return
@@ -204,10 +204,14 @@ extension EventLoop {
     }
 
     /// One slice of at most a millisecond. Returns whether the walk is done.
-    private func advance(_ walk: Walk) -> Bool {
+    private func advance(_ walk: Walk, of connection: UnsafeMutablePointer<Connection>) -> Bool {
         let deadline = monotonicMicroseconds + 800
         repeat {
             if executor.stepWalk(walk, bucketsMax: Executor<PartitionLocks>.walkBucketsMax) { return true }
+            if let request = walk.wantedValues.take() {
+                walk.fetch = beginFetch(request, for: connection)
+                return false
+            }
         } while monotonicMicroseconds < deadline
         return false
     }
@@ -221,9 +225,10 @@ extension EventLoop {
 
     func continueWalk(_ walk: Walk, of kept: Transaction, _ connection: UnsafeMutablePointer<Connection>) {
         if waitsForDisk, kept.hasWrites { return }
+        if walk.fetch?.isComplete == false { return }
         if let next = walk.partition, executor.reserved.contains(next), !walk.passParked() { return }
         scheduler.areWalksHeld = false
-        guard advance(walk) else { return }
+        guard advance(walk, of: connection) else { return }
         kept.forEach { command, arguments in
             let before = connection.pointee.unsentBytes
             executor.finishWalk(

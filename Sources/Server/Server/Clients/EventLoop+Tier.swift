@@ -61,10 +61,7 @@ extension EventLoop {
     @inline(never)
     func updateColdReads(of connection: UnsafeMutablePointer<Connection>) {
         if let request = connection.pointee.coldReads.wanted.take() {
-            let client = connection.session.pointee.place
-            connection.pointee.coldReads.fetch = node.memory.tier?.beginFetch(request) {
-                [mailbox = shared.mailboxes[index]] in mailbox.post(.fetched(client))
-            }
+            connection.pointee.coldReads.fetch = beginFetch(request, for: connection)
             connection.pointee.coldReads.hasWaited = true
             // Values that are read repeatedly stay in memory.
             return executor.spillIfPressed()
@@ -73,8 +70,18 @@ extension EventLoop {
         if !connection.pointee.coldReads.hasWaited { connection.pointee.coldReads.fetch = nil }
     }
 
+    func beginFetch(_ request: ColdRequest, for connection: UnsafeMutablePointer<Connection>) -> ColdFetch? {
+        let client = connection.session.pointee.place
+        let mailbox = shared.mailboxes[index]
+        return node.memory.tier?.beginFetch(request) { mailbox.post(.fetched(client)) }
+    }
+
     func resumeAfterFetch(_ client: ClientAddress) {
-        guard let connection = connections[client], case .coldValues = connection.pointee.suspension else { return }
-        resume(connection)
+        guard let connection = connections[client] else { return }
+        switch connection.pointee.suspension {
+        case .coldValues: resume(connection)
+        case .walk: scheduler.areWalksHeld = false
+        default: break
+        }
     }
 }
