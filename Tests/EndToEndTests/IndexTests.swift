@@ -3,7 +3,9 @@ import Testing
 
 extension EndToEnd {
     @Suite struct Indexes {
-        @Test("Indexes survive restarts and joins, and cover spread and strong keys", arguments: ["restart", "parts"])
+        @Test(
+            "Indexes survive restarts, joins and restores, and cover spread and strong keys",
+            arguments: ["restart", "parts", "recovery", "forwarded"])
         func steps(name: String) throws { try runSteps(name, of: "indexes.py") }
     }
 }

@@ -80,4 +80,25 @@ def parts():
     assert isinstance(first.call("FT.SEARCH i *"), str)
 
 
+def recovery():
+    """Undo and the restore of a snapshot bring back the definitions that a flush has removed."""
+    node = Cluster(1, "--fsync always", peers="earlier").nodes[0]
+    assert node.call(CREATE) == node.call("FT.ALIASADD other i") == b"OK"
+    fill(node)
+    assert (done := a2(f"snapshot save --node :{node.port} -o saved.a2s")).returncode == 0, done
+    for source in "--until flush", "saved.a2s --as-new-writes":
+        assert node.call("FLUSHALL") == b"OK" and node.call("FT._LIST") == []
+        assert (done := a2(f"snapshot restore {source} --into :{node.port}")).returncode == 0, done
+        assert is_complete(node) and node.call("FT.SEARCH other * LIMIT 0 0") == [COUNT]
+
+
+def forwarded():
+    """During a move the source answers queries. This one has no search, which shows where a command has run."""
+    source = start_redis()
+    node = Cluster(1, "", peers="earlier").nodes[0]
+    assert (done := a2(f"migrate redis://127.0.0.1:{source} --into :{node.port} --no-input --strong none --watch 0")).returncode == 0, done
+    for line in "FT.SEARCH i *", "FT.AGGREGATE i *", "FT.INFO i", "FT.CURSOR READ i 1":
+        assert "unknown command" in (reply := node.call(line)), (line, reply)
+
+
 run(globals())

@@ -41,6 +41,12 @@ open class StoredCursor: @unchecked Sendable {
 }
 
 public final class IndexDirectory: Sendable {
+    /// The first byte of a field's name in the stored hash.
+    public enum FieldKind: UInt8 {
+        case alias = 0x61
+        case definition = 0x69
+    }
+
     public struct Contents: Sendable {
         /// Ascending by name.
         public var indexes: [StoredIndex] = []
@@ -67,7 +73,7 @@ public final class IndexDirectory: Sendable {
             }
             for (alias, name) in aliases.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) })
             where index(named: name) != nil {
-                result.append([Array("FT.ALIASUPDATE".utf8), alias, name])
+                result.append([Array("FT.ALIASADD".utf8), alias, name])
             }
             return result
         }

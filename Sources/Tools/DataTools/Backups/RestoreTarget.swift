@@ -51,7 +51,6 @@ struct RestoreTarget {
             if let error = writer.firstError {
                 throw ToolFailure.refused("\(writer.failed) commands failed, first \(error)")
             }
-            try defineIndexes(of: snapshot, at: connection)
             // Last, so that no application logs in to a part of its data.
             let own = try [User.standardName, connection.ask("ACL", "WHOAMI").bytes]
             for user in try Self.users(in: snapshot) where !own.contains(user.name) {
@@ -66,31 +65,6 @@ struct RestoreTarget {
         } catch {
             throw ToolFailure.refused(
                 "the restore is incomplete: \(error). Fix the cause, and run it again with --force")
-        }
-    }
-
-    /// An index that the cluster has already keeps its definition.
-    private func defineIndexes(of snapshot: BinarySnapshot, at connection: Connection) throws {
-        var contents = IndexDirectory.Contents()
-        var losses = Losses()
-        try snapshot.state(StoredUsers.partition).withView { state in
-            try VisibleKeys.forEachCell(in: state, partition: StoredUsers.partition, at: .min, &losses) { cell in
-                guard cell.place.database == StoredUsers.database, cell.place.key == IndexDirectory.key else { return }
-                // The first byte is the kind of the field: see `StoredIndexes`.
-                let field = cell.place.element.array
-                let name = Array(field.dropFirst())
-                if field.first == UInt8(ascii: "a") {
-                    contents.aliases[name] = cell.value
-                } else if field.first == UInt8(ascii: "i") {
-                    contents.indexes.append(StoredIndex(name: name, bytes: cell.value, prefixes: []))
-                }
-            }
-        }
-        _ = try connection.ask("SELECT", "0")
-        for command in contents.commands {
-            let reply = try connection.call(command, timeoutMilliseconds: 30_000)
-            guard let reason = reply.errorText, !reason.hasSuffix("Index already exists") else { continue }
-            throw ToolFailure.refused("a search index was not defined: \(reason)")
         }
     }
 

@@ -2,6 +2,8 @@
 /// has seen, including an accidental FLUSHALL.
 import A2Base
 import A2CRDT
+import A2Keyspace
+import A2NodeState
 import A2RESP
 import A2RESPClient
 import A2ToolSupport
@@ -29,10 +31,16 @@ final class NodeWriter {
     }
 
     func write(_ key: VisibleKey) throws(ToolFailure) {
+        if let indexes = key.storedIndexes { return try define(indexes) }
         let commands = WriteCommands.of(
             key, selecting: key.database == database ? nil : key.database, keepsExisting: keepsExisting)
         if !key.isOfSystem { database = key.database }
         try enqueue(commands)
+    }
+
+    /// An index or an alias that the node has already keeps its definition.
+    func define(_ indexes: IndexDirectory.Contents) throws(ToolFailure) {
+        try enqueue(selecting(DerivedIndex.database) + indexes.commands)
     }
 
     /// Adds to a counter's existing value, so two imports of one counter sum up.
@@ -66,6 +74,8 @@ final class NodeWriter {
             let name = String(decoding: command[0], as: UTF8.self)
             if let error = reply.errorText, error.hasPrefix("BUSYKEY") || error.hasPrefix("ERR Library '") {
                 if name == "RESTORE" { kept += 1 }
+            } else if name.hasPrefix("FT."), reply.errorText?.hasSuffix("already exists") == true {
+                continue
             } else if let error = reply.errorText {
                 failed += 1
                 if firstError == nil { firstError = "\(name): \(error)" }

@@ -26,6 +26,22 @@ struct VisibleKey {
         guard database == StoredCode.database, case .collection(.hash, let parts) = value else { return [] }
         return stride(from: 1, to: parts.count, by: 2).map { parts[$0] }
     }
+
+    /// Nil for any key but the one that stores the search indexes.
+    var storedIndexes: IndexDirectory.Contents? {
+        guard database == StoredUsers.database, name == IndexDirectory.key, case .collection(.hash, let parts) = value
+        else { return nil }
+        var contents = IndexDirectory.Contents()
+        for place in stride(from: 1, to: parts.count, by: 2) {
+            let name = Array(parts[place - 1].dropFirst())
+            switch parts[place - 1].first.flatMap(IndexDirectory.FieldKind.init) {
+            case .alias: contents.aliases[name] = parts[place]
+            case .definition: contents.indexes.append(StoredIndex(name: name, bytes: parts[place], prefixes: []))
+            case nil: break
+            }
+        }
+        return contents
+    }
 }
 
 /// Information lost in converting a snapshot to a simpler format.

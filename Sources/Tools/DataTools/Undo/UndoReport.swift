@@ -13,6 +13,7 @@ struct UndoReport {
     let tool: Tool
     var writing: (writer: UndoWriter, sinceUnixMilliseconds: Int64)?
     var peersConfirmed = 0
+    var missingIndexCount = 0
 
     func say(_ line: String) { if !tool.isJSON { tool.print(line) } }
 
@@ -58,6 +59,7 @@ struct UndoReport {
             json.array("partitions-lacking") { json in
                 for partition in plan.past.absent.array { json.value(Int64(partition)) }
             }
+            json.field("indexes-missing", missingIndexCount)
             json.field("planned", plan.writeCount)
             json.field("dry-run", tool.has("dry-run"))
             if let writing { json.field("began-ms", writing.sinceUnixMilliseconds) }

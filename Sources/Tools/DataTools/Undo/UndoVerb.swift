@@ -4,10 +4,12 @@
 import A2Base
 import A2CRDT
 import A2Execution
+import A2Keyspace
 import A2NodeState
 import A2OS
 import A2Options
 import A2PeerWire
+import A2RESP
 import A2RESPClient
 import A2Storage
 import A2ToolSupport
@@ -144,6 +146,7 @@ enum UndoVerb {
         if plan.writeCount > 0, let obstacle = try target.obstacle(to: plan, isForced: tool.has("force")) {
             throw refusal(obstacle)
         }
+        try restoreIndexes(of: past, target, &report)
         if tool.has("dry-run") {
             report.say("dry run: \(plan.writeCount) keys would be written")
         } else if plan.writeCount == 0 {
@@ -153,6 +156,30 @@ enum UndoVerb {
         }
         let isComplete = plan.tallies[.tooLarge] == nil && (past.absent.isEmpty || tool.has("partial"))
         return isComplete ? ExitStatus.success : ExitStatus.negative
+    }
+
+    /// A flush removes the search indexes with the keys. An undo of some keys leaves the indexes as they are.
+    private static func restoreIndexes(of past: PastSnapshot, _ target: UndoTarget, _ report: inout UndoReport) throws {
+        guard past.keys.pattern == Array("*".utf8), past.keys.databases.contains(DerivedIndex.database) else { return }
+        var lost = IndexDirectory.Contents()
+        var losses = Losses()
+        let time = past.moment.end.unixMilliseconds
+        try past.state(StoredUsers.partition).withView { state in
+            try VisibleKeys.forEach(in: state, partition: StoredUsers.partition, at: time, &losses) { key in
+                lost = key.storedIndexes ?? lost
+            }
+        }
+        if lost.indexes.isEmpty { return }
+        let writer = try NodeWriter(target.connection, keepsExisting: true)
+        let present = try target.connection.ask("FT._LIST").elements?.compactMap(\.bytes) ?? []
+        lost.indexes.removeAll { present.contains($0.name) }
+        if lost.indexes.isEmpty { return }
+        report.missingIndexCount = lost.indexes.count
+        report.say("search indexes missing, to be restored: \(lost.indexes.count)")
+        if report.tool.has("dry-run") { return }
+        try writer.define(lost)
+        try writer.flush()
+        if let error = writer.firstError { throw ToolFailure.refused("a search index was not restored: \(error)") }
     }
 
     private static func write(_ plan: UndoPlan, _ target: UndoTarget, _ report: inout UndoReport) throws {
