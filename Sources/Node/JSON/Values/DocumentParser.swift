@@ -195,7 +195,10 @@ struct DocumentParser: ~Copyable {
             return builder.append(.integer, literal)
         }
         if hasFraction, !hasExponent, Self.printsAsWritten(literal) { return builder.append(.double, literal) }
-        guard let double = Double(literal.string), double.isFinite else { throw error("number out of range", end: at) }
+        let digits = literal.string
+        guard let double = Double(digits), double.isFinite else { throw error("number out of range", end: at) }
+        // Most clients send the shortest form, and an embedding has a thousand such numbers.
+        if !hasExponent, double.description == digits { return builder.append(.double, literal) }
         builder.append(.double(double))
     }
 

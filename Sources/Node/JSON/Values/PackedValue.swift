@@ -92,7 +92,7 @@ public struct PackedValue {
     public var number: DocumentNumber? {
         guard kind.isNumber else { return nil }
         if kind == .integer, let integer = body.canonicalInteger { return .integer(integer) }
-        return .double(Double(text: body).flatMap { $0.isFinite ? $0 : nil } ?? 0)
+        return .double(Double(body.string).flatMap { $0.isFinite ? $0 : nil } ?? 0)
     }
 
     /// Equality that ignores the order of members. An integer never equals a double.
