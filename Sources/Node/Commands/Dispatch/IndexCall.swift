@@ -10,7 +10,6 @@ import A2RESP
 
 public final class IndexCall: Equatable {
     let task: IndexTask
-    private let protocolVersion: UInt8
     /// The command as the other nodes get it.
     public let forwardedWords: [[UInt8]]
 
@@ -22,8 +21,8 @@ public final class IndexCall: Equatable {
         let index = node.cluster.indexes.index(arguments[1], for: session)
         task = try IndexTask.make(
             command, arguments, session, index: index,
-            setting: IndexTask.Setting(node: node, isPart: false, nowMilliseconds: nowMilliseconds))
-        self.protocolVersion = protocolVersion
+            setting: IndexTask.Setting(
+                node: node, isPart: false, protocolVersion: protocolVersion, nowMilliseconds: nowMilliseconds))
         forwardedWords = Self.words(arguments, with: task.index)
         guard Self.needsDocuments(command, arguments) else { return }
         let keyspaces = task.index.keyspaces(in: node.cluster.keyspaces.map)
@@ -57,7 +56,7 @@ public final class IndexCall: Equatable {
     /// The reply to the client, from those of all homes and keyspaces. None of these is an error.
     public func merge(_ replies: [ByteView], randomWord: UInt64) -> [UInt8] {
         var reply = ReplyWriter()
-        reply.protocolVersion = protocolVersion
+        reply.protocolVersion = task.setting.protocolVersion
         do {
             for part in replies { try task.addFindings(inReply: part) }
             try task.writeReply(to: &reply, randomWord: randomWord)
@@ -67,6 +66,7 @@ public final class IndexCall: Equatable {
 }
 
 extension CommandError {
+    public static let indexExists = CommandError.fixed("Index already exists")
     static let indexHasChanged = CommandError.fixed(
         "TRYAGAIN The index or the place of its keys changed during the command")
 }

@@ -232,7 +232,12 @@ struct Admission {
         let target = SourceRoute(command, arguments, session.pointee, in: move)
         let isBatchOpen = session.pointee.source.isBatchOpen
         switch target {
-        case .refused(let error): throw error
+        case .refused(let error):
+            // Applications define their indexes at every start, and expect this error.
+            let isDefined =
+                arguments.isWord(0, "ft.create")
+                && node.cluster.indexes.contents.index(named: arguments[1].array) != nil
+            throw isDefined ? .indexExists : error
         case .copy, .unaffected:
             if case .copy = target { keyspaces = nil }
             return isBatchOpen && !isQueued && command.pointee.reach != .multi ? .wait(.earlierReplies) : nil

@@ -66,6 +66,12 @@ struct IndexDefinition: Equatable {
         words += flags
     }
 
+    /// The arguments of the further fields; nil if the two differ in any other way.
+    func fields(addedTo former: IndexDefinition) -> [[UInt8]]? {
+        let added = Array(words.dropFirst(former.words.count))
+        return words.starts(with: former.words) && added.dropFirst().first == Array("AS".utf8) ? added : nil
+    }
+
     /// Why a2 would refuse it.
     var objection: String? {
         do { _ = try Schema(words: words) } catch { return error.text }
@@ -107,17 +113,20 @@ struct SourceIndexes {
         }
     }
 
-    /// Creates those that the cluster lacks. It reports the others that differ, and leaves them.
+    /// Creates those that the cluster lacks, and adds the fields that the source has added. It reports other differences.
     func copy(to cluster: Connection, _ tool: Tool) throws {
         for definition in definitions where targetDatabase == 0 && definition.objection == nil {
             let name = definition.name.text
+            var command = [Array("FT.CREATE".utf8), definition.name] + definition.words
             if let present = try Self.definition(of: definition.name, at: cluster) {
-                if present != definition {
-                    tool.print("note: the cluster keeps its own definition of the search index \(name)")
+                if present == definition { continue }
+                guard let added = definition.fields(addedTo: present) else {
+                    tool.warn("the cluster has another definition of the search index \(name): compare their FT.INFO")
+                    continue
                 }
-                continue
+                command = [Array("FT.ALTER".utf8), definition.name, Array("SCHEMA".utf8), Array("ADD".utf8)] + added
             }
-            let reply = try cluster.call([Array("FT.CREATE".utf8), definition.name] + definition.words)
+            let reply = try cluster.call(command)
             if let error = reply.errorText {
                 throw ToolFailure.refused("the search index \(name) was not copied: \(error)")
             }
