@@ -5,7 +5,10 @@ extension EndToEnd {
     @Suite struct Tiering {
         @Test(
             "A node with a tier keeps every key",
-            arguments: ["restart_and_join", "strong_keys", "migration", "stalled_reads", "flipped_bit", "full_tier"])
+            arguments: [
+                "restart_and_join", "strong_keys", "migration", "stalled_reads", "documents", "flipped_bit",
+                "full_tier",
+            ])
         func steps(name: String) throws { try runSteps(name, of: "tier.py") }
     }
 }

@@ -119,6 +119,23 @@ def stalled_reads():
     assert figure(node, "blocking_loads") == 0
 
 
+def documents():
+    """Building an index, returning and deleting its documents, and exporting a snapshot all read ahead."""
+    node = Node(TIER.format(number=1))
+    wait_until_ready(node)
+    texts = [b'{"n":%d,"text":"%s"}' % (index, value(index, 1500 * (1 + index % 2)).hex().encode()) for index in range(3000)]
+    for index, text in enumerate(texts):
+        assert node.call(f"JSON.SET doc:{index} $", text) == b"OK"
+    assert figure(node, "keys") > len(texts) // 3
+    assert node.call("FT.CREATE i ON JSON SCHEMA $.n AS n NUMERIC") == b"OK"
+    found = node.call("FT.SEARCH i * SORTBY n LIMIT 0 100")
+    assert found[0] == len(texts) and [row[-1] for row in found[2::2]] == texts[:100]
+    tool(f"snapshot save --node :{node.port} -o saved.a2s")
+    assert node.call("FT.DROPINDEX i DD") == b"OK" and node.call("DBSIZE") == figure(node, "keys") == 0
+    # Upkeep can spill a value between the listing of the cold ones and their use.
+    assert figure(node, "blocking_loads") < 50
+
+
 def flipped_bit():
     node = filled_node()
     assert node.call("WAITAOF 1 0 0")[0] == 1

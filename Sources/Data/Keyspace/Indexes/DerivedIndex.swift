@@ -6,7 +6,8 @@ import A2Base
 
 /// One index in one partition. A higher module adds the structures that queries use.
 open class DerivedIndex {
-    public let name: [UInt8]
+    /// The checksum of its definition.
+    public let fingerprint: UInt32
     public let prefixes: [[UInt8]]
     /// In the order of their first writes, so that a simulation replays.
     private var dirtyKeys: [[UInt8]] = []
@@ -22,8 +23,8 @@ open class DerivedIndex {
     /// The header of an array, and its places in the list and the set.
     private static var bytesPerDirtyKey: Int { 72 }
 
-    public init(name: [UInt8], prefixes: [[UInt8]]) {
-        self.name = name
+    public init(fingerprint: UInt32, prefixes: [[UInt8]]) {
+        self.fingerprint = fingerprint
         self.prefixes = prefixes
     }
 
@@ -64,8 +65,8 @@ public struct PartitionIndexes {
     private var firstBytes = InlineArray<4, UInt64>(repeating: 0)
     public private(set) var isEmpty = true
     public private(set) var all: [DerivedIndex] = []
-    /// A name has several while a new definition replaces the former one.
-    public private(set) var byName: [[UInt8]: [DerivedIndex]] = [:]
+    /// Those of `all`, side by side, because a query searches them in every partition.
+    private var fingerprints: [UInt32] = []
     private(set) var footprintBytes = 0
     /// Upkeep has nothing to do before this time, while the definitions stay as they were. A write ends the rest.
     public var rest: (untilMilliseconds: Int64, generation: UInt64)?
@@ -75,6 +76,13 @@ public struct PartitionIndexes {
         guard !isEmpty, database == DerivedIndex.database else { return false }
         let key = key()
         return key.isEmpty || firstBytes[Int(key[0] >> 6)] >> UInt64(key[0] & 63) & 1 == 1
+    }
+
+    public func first(withFingerprint fingerprint: UInt32, where isMeant: (DerivedIndex) -> Bool) -> DerivedIndex? {
+        for place in fingerprints.indices where fingerprints[place] == fingerprint && isMeant(all[place]) {
+            return all[place]
+        }
+        return nil
     }
 
     @inline(never)
@@ -97,7 +105,7 @@ public struct PartitionIndexes {
 
     public mutating func add(_ index: DerivedIndex) {
         all.append(index)
-        byName[index.name, default: []].append(index)
+        fingerprints.append(index.fingerprint)
         isEmpty = false
         rest = nil
         index.countedBytes = 0

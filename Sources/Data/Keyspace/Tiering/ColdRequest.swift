@@ -71,6 +71,10 @@ public struct ColdRequest: Sendable {
     }
 }
 
+extension Partition {
+    public var coldStore: ColdStore? { mutating get { pages.coldStore } }
+}
+
 /// A position in the tables of a partition.
 struct TablePosition: Comparable, Sendable {
     var database = 0

@@ -35,6 +35,11 @@ public struct PartitionVisit {
         }
     }
 
+    /// Nil unless some values are cold, and the caller can wait for them without the lock.
+    var storeForReadingAhead: ColdStore? {
+        partition.pointee.coldBytes > 0 && !isInDraft ? partition.pointee.coldStore : nil
+    }
+
     func markDraftedKeysDirty() { partition.pointee.markDraftedKeysDirty(&context.pointee) }
 
     func unstableStamps(ofAllReplicas: Bool) -> [Stamp] {
@@ -43,6 +48,7 @@ public struct PartitionVisit {
 
     func randomNumber(below bound: Int) -> Int { context.pointee.random.below(bound) }
     public func keyCount(database: Int) -> Int { partition.pointee.count(database: database) }
+    func hash(of name: ByteView) -> UInt64 { partition.pointee.hash(of: name) }
     func position(of key: WalkedKey) -> UInt64 { partition.pointee.hash(of: key.name) }
     func add(to survey: inout KeyspaceSurvey) { survey.add(partition.pointee) }
 

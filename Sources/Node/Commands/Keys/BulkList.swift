@@ -1,4 +1,4 @@
-/// The result list of KEYS and SCAN.
+/// The result list of KEYS, SCAN and queries.
 import A2Base
 import A2Consensus
 import A2Keyspace
@@ -19,11 +19,7 @@ final class BulkList {
 
     func append(_ name: ByteView) {
         count += 1
-        let needed = name.count + 25
-        if blocks.isEmpty || blocks[blocks.count - 1].capacity - blocks[blocks.count - 1].count < needed {
-            blocks.append(.allocate(capacity: max(needed, blocks.isEmpty ? 4096 : Self.blockBytes)))
-        }
-        let block = blocks[blocks.count - 1]
+        let block = block(withRoomFor: name.count + 25)
         var place = block.bytes + block.count
         place[0] = UInt8(ascii: "$")
         place += 1 + writeDecimal(UInt64(name.count), to: place + 1)
@@ -42,8 +38,22 @@ final class BulkList {
         guard let end = array.firstIndex(of: 10), end > 2, let length = array.slice(1, end - 2).canonicalInteger,
             1...Int64(array.count) ~= length
         else { return }
-        count += Int(length)
-        blocks.append(.copying(array.dropFirst(end + 1)))
+        append(encoded: array.dropFirst(end + 1), count: Int(length))
+    }
+
+    /// Appends elements of any type.
+    func append(encoded elements: ByteView, count: Int) {
+        self.count += count
+        let block = block(withRoomFor: elements.count)
+        (block.bytes + block.count).update(from: elements.start, count: elements.count)
+        block.count += elements.count
+    }
+
+    private func block(withRoomFor bytes: Int) -> CountedBlock {
+        if let last = blocks.last, last.capacity - last.count >= bytes { return last }
+        let block = CountedBlock.allocate(capacity: max(bytes, blocks.isEmpty ? 4096 : Self.blockBytes))
+        blocks.append(block)
+        return block
     }
 
     func write(to reply: inout ReplyWriter) {

@@ -49,7 +49,7 @@ extension StoredValue {
 }
 
 /// The values that a plan asks of each document.
-struct RowReading {
+final class RowReading {
     fileprivate let keyType: Schema.KeyType
     fileprivate let identifiers: [[UInt8]]
     /// For JSON. Nil for a name that is neither a field of the schema nor a path.

@@ -84,7 +84,7 @@ private func create(_ call: inout Invocation) throws(CommandError) {
     guard call.session.database == DerivedIndex.database else { throw .fixed("Cannot create index on db != 0") }
     let name = call.arguments[1].array
     let contents = call.node.cluster.indexes.contents
-    guard contents.index(namedOrAliased: name) == nil else { throw .fixed("Index already exists") }
+    guard contents.index(namedOrAliased: name) == nil else { throw .indexExists }
     guard contents.indexes.count < indexCountMax else {
         throw .built("ERR the cluster has \(indexCountMax) indexes already")
     }
@@ -138,8 +138,10 @@ private func deleteAlias(_ call: inout Invocation) throws(CommandError) {
 /// Every home removes the definition, so that a client finds it gone on the node that it asks next.
 final class DropTask: IndexTask {
     private let deletesDocuments: Bool
-    /// Those of the present partition that are left. Documents that arrive meanwhile stay.
+    /// Those of the present part that are left. Documents that arrive meanwhile stay.
     private var remainingKeys: [[UInt8]] = []
+    /// Where that part ended when they were listed.
+    private var listedEnd = 0
 
     init(_ arguments: Arguments, _ index: SearchIndex, _ setting: Setting) throws(CommandError) {
         deletesDocuments = arguments.count > 2 && arguments.isWord(2, "dd")
@@ -153,16 +155,19 @@ final class DropTask: IndexTask {
     override var passCount: Int { deletesDocuments ? 1 : 0 }
     override var removesDefinition: Bool { true }
 
-    override func visit(_ part: PartitionIndex, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Bool {
+    override func visit(_ slice: PartSlice, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Int {
         if remainingKeys.isEmpty {
-            part.part.forEachDocumentKey { if isVisible?($0) ?? true { remainingKeys.append($0.array) } }
+            remainingKeys = slice.keys
+            listedEnd = slice.end
         }
-        for _ in 0..<min(remainingKeys.count, max(visit.bucketsMax / 4, 1)) {
+        let count = min(remainingKeys.count, max(visit.bucketsMax / 4, 1))
+        if awaitsColdValues(of: remainingKeys.suffix(count), visit) { return slice.start }
+        for _ in 0..<count {
             remainingKeys.removeLast().withView { name in
                 let key = visit.key(name, database: DerivedIndex.database)
                 if key.type == index.documentType { key.deleteAmongOthers() }
             }
         }
-        return remainingKeys.isEmpty
+        return remainingKeys.isEmpty ? listedEnd : slice.start
     }
 }

@@ -10,12 +10,12 @@ final class CensusTask: IndexTask {
     private var footprintBytes = 0
     private var failure: IndexPart.Failure?
 
-    override func visit(_ part: PartitionIndex, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Bool {
-        documentCount += part.part.documentCount(where: isVisible)
-        failureCount += part.part.failureCount
-        footprintBytes += part.footprintBytes
-        if part.part.failureCount > 0 { failure = part.part.latestFailure }
-        return true
+    override func visit(_ slice: PartSlice, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Int {
+        documentCount += slice.documentCount
+        failureCount += slice.part.failureCount
+        footprintBytes += slice.part.footprintBytes
+        if slice.part.failureCount > 0 { failure = slice.part.latestFailure }
+        return slice.end
     }
 
     override func writeFindings(to bytes: inout ByteBuffer) throws(CommandError) {

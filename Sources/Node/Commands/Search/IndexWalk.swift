@@ -3,6 +3,7 @@ import A2Base
 import A2Keyspace
 import A2NodeState
 import A2RESP
+import A2Search
 
 /// The work of one command on the parts of an index.
 class IndexTask {
@@ -10,13 +11,15 @@ class IndexTask {
         let node: Node
         /// The reply goes to the client's node, which adds those of other nodes.
         let isPart: Bool
+        let protocolVersion: UInt8
         let nowMilliseconds: Int64
     }
 
     let index: SearchIndex
     let setting: Setting
-    /// Nil unless a conversion has left CRDT keys that no client may see.
-    var isVisible: ((ByteView) -> Bool)?
+    fileprivate var wantedValues: ColdRequest?
+    /// The next visit loads its documents, even if they have been spilled again.
+    fileprivate var hasWaited = false
 
     init(_ index: SearchIndex, _ setting: Setting) {
         self.index = index
@@ -47,8 +50,21 @@ class IndexTask {
     var deadlineMilliseconds: Int64 { .max }
     var removesDefinition: Bool { false }
 
-    /// The part is up to date. Returns false to be called again for it.
-    func visit(_ part: PartitionIndex, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Bool { true }
+    /// The part is up to date. Returns the position at which the pass continues.
+    func visit(_ slice: PartSlice, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Int { slice.end }
+
+    /// Whether the visit has to end, and to be repeated once the tier has read these documents.
+    final func awaitsColdValues(of keys: @autoclosure () -> [[UInt8]], _ visit: PartitionVisit) -> Bool {
+        guard !hasWaited, visit.storeForReadingAhead != nil else { return false }
+        var request = ColdRequest(bytesMax: RequestMemory.bytesMin)
+        for key in keys() { key.withView { visit.addDocument($0, of: index, to: &request) } }
+        if request.isEmpty { return false }
+        wantedValues = request
+        return true
+    }
+
+    /// One slice of the work that follows the last pass. Returns whether it is done.
+    func prepareReply() throws(CommandError) -> Bool { true }
 
     func writeFindings(to bytes: inout ByteBuffer) throws(CommandError) {}
 
@@ -58,13 +74,11 @@ class IndexTask {
     /// Writes nothing if it fails.
     func writeReply(to reply: inout ReplyWriter, randomWord: UInt64) throws(CommandError) { reply.ok() }
 
-    /// Findings begin with it, because their form follows from the definition.
-    fileprivate var fingerprint: UInt32 { index.bytes.withView { crc32c($0) } }
-
+    /// Findings begin with the fingerprint of the definition, from which their form follows.
     final func addFindings(inReply reply: ByteView) throws(CommandError) {
         guard let end = reply.firstIndex(of: 10), end + 3 <= reply.count else { throw .indexHasChanged }
         var reader = ByteReader(reply.slice(end + 1, reply.count - end - 3))
-        guard reader.littleEndian(UInt32.self) == fingerprint else { throw .indexHasChanged }
+        guard reader.littleEndian(UInt32.self) == index.fingerprint else { throw .indexHasChanged }
         try addFindings(from: &reader)
         guard reader.isValid, reader.isAtEnd else {
             throw .fixed("ERR The node that holds this data sent an unexpected reply")
@@ -82,7 +96,9 @@ func walkIndex(_ call: inout Invocation) throws(CommandError) {
     let task: IndexTask
     if call.partitions.isSingle || call.session.spread.scope != nil {
         let index = SearchIndex.reading(call.arguments[1], known: call.node.cluster.indexes.contents)
-        let setting = IndexTask.Setting(node: call.node, isPart: true, nowMilliseconds: call.nowMilliseconds)
+        let setting = IndexTask.Setting(
+            node: call.node, isPart: true, protocolVersion: call.reply.protocolVersion,
+            nowMilliseconds: call.nowMilliseconds)
         task = try IndexTask.make(call.command, call.arguments, call.session, index: index, setting: setting)
     } else {
         task = try IndexCall(
@@ -91,8 +107,8 @@ func walkIndex(_ call: inout Invocation) throws(CommandError) {
         ).task
         for reply in call.session.strong.gathered ?? [] { try reply.withView(task.addFindings(inReply:)) }
     }
-    task.isVisible = call.withoutHiddenKeys(nil).map { keys in { keys.contains($0) } }
     let walk = IndexWalk(task, removesDefinition: task.removesDefinition && !call.partitions.isSingle)
+    walk.isVisible = call.withoutHiddenKeys(nil).map { keys in { keys.contains($0) } }
     call.effect = .walk(walk.limited(to: call.scopedPartitions))
 }
 
@@ -100,9 +116,15 @@ private final class IndexWalk: Walk {
     private let task: IndexTask
     private let removesDefinition: Bool
     private let memory: RequestMemory
-    /// After the last pass only the definition is left.
+    private let passCount: Int
+    private let deadlineMilliseconds: Int64
+    /// Nil unless a conversion has left CRDT keys that no client may see.
+    var isVisible: ((ByteView) -> Bool)?
+    /// After the last pass only the reply and the definition are left.
     private var pass = 0
-    /// The part that the latest slice has left unfinished, and its `DerivedIndex.writeCount` then.
+    /// The pass has seen this partition's documents before this position.
+    private var position = 0
+    /// The index that the latest slice has left unfinished, and its `DerivedIndex.writeCount` then.
     private var unfinished: (index: PartitionIndex, writeCount: Int)?
     private var failure: CommandError?
 
@@ -110,40 +132,51 @@ private final class IndexWalk: Walk {
         self.task = task
         self.removesDefinition = removesDefinition
         memory = RequestMemory(task.setting.node)
+        passCount = task.passCount
+        deadlineMilliseconds = task.deadlineMilliseconds
     }
 
     override func visit(_ visit: inout PartitionVisit) {
-        guard pass < task.passCount else {
-            if removesDefinition, partition != StoredIndexes.partition { return partition = StoredIndexes.partition }
-            if removesDefinition { visit.storedIndexes(task.setting.node).remove { $0 == task.index.name } }
-            return partition = nil
-        }
         do {
-            guard try step(visit) else { return }
+            guard pass < passCount else { return try conclude(visit) }
+            try step(visit)
         } catch {
             failure = error
             return partition = nil
         }
+        guard position == IndexPart.allPositions.upperBound else { return }
+        position = 0
         advance()
         guard partition == nil else { return }
         pass += 1
-        if pass < task.passCount { move(to: 0) } else if removesDefinition { partition = StoredIndexes.partition }
+        move(to: 0)
     }
 
-    /// Returns whether the pass is done with this partition.
-    private func step(_ visit: PartitionVisit) throws(CommandError) -> Bool {
+    private func step(_ visit: PartitionVisit) throws(CommandError) {
         guard visit.hasData else { throw .indexHasChanged }
-        guard visit.nowMilliseconds <= task.deadlineMilliseconds else { throw .fixed("Timeout limit was reached") }
+        guard visit.nowMilliseconds <= deadlineMilliseconds else { throw .fixed("Timeout limit was reached") }
         let index = visit.index(for: task.index)
         // The keys that other clients have written since are extra work, or these could keep the query from ending.
-        let keysMin = unfinished.map { $0.index === index ? index.writeCount - $0.writeCount : 0 } ?? 0
+        let keysMin = unfinished.take().map { $0.index === index ? index.writeCount - $0.writeCount : 0 } ?? 0
         visit.markDraftedKeysDirty()
         // Every slice inside a draft would find the draft's keys dirty again.
         var stepsLeft = visit.isInDraft ? .max : visit.bucketsMax
-        let isCurrent = index.refresh(visit, keysMin: keysMin, stepsLeft: &stepsLeft, memory: memory)
-        index.isAwaited = !isCurrent
-        unfinished = isCurrent ? nil : (index, index.writeCount)
-        return isCurrent ? try task.visit(index, visit, pass: pass) : false
+        guard index.refresh(visit, keysMin: keysMin, stepsLeft: &stepsLeft, memory: memory) else {
+            unfinished = (index, index.writeCount)
+            wantedValues = index.readAhead?.fetch.request
+            return
+        }
+        let slice = PartSlice(index.part(at: position), from: position, where: isVisible)
+        position = try task.visit(slice, visit, pass: pass)
+        wantedValues = task.wantedValues.take()
+        task.hasWaited = wantedValues != nil
+    }
+
+    private func conclude(_ visit: PartitionVisit) throws(CommandError) {
+        guard try task.prepareReply() else { return }
+        if removesDefinition, partition != StoredIndexes.partition { return partition = StoredIndexes.partition }
+        if removesDefinition { visit.storedIndexes(task.setting.node).remove { $0 == task.index.name } }
+        partition = nil
     }
 
     override func finish(_ call: inout Invocation) {
@@ -153,7 +186,7 @@ private final class IndexWalk: Walk {
                 return try task.writeReply(to: &call.reply, randomWord: call.randomWord())
             }
             var findings = ByteBuffer()
-            findings.append(littleEndian: task.fingerprint)
+            findings.append(littleEndian: task.index.fingerprint)
             try task.writeFindings(to: &findings)
             call.reply.bulk(findings.view)
         } catch {

@@ -1,4 +1,4 @@
-/// Keeps one index's part of a partition up to date with the visible values of its keys.
+/// Keeps one index's parts of a partition up to date with the visible values of its keys.
 ///
 /// Upkeep does that in the background, and a query does what is left before it searches the partition.
 import A2Base
@@ -9,53 +9,85 @@ import A2Search
 
 final class PartitionIndex: DerivedIndex {
     let definition: SearchIndex
-    private(set) var part: IndexPart
-    private let seed: UInt64
+    /// Ascending by their positions. There is one, unless many documents share the partition.
+    private var parts: [IndexPart]
     /// Where the first reading of all keys continues; nil after it.
     private var scanPosition: UInt64? = 0
-    /// A query may bring a definition that has not reached this node yet, and its part must outlast that query.
+    /// The dirty keys whose values the tier is reading.
+    private(set) var readAhead: (keys: [[UInt8]], fetch: ColdFetch)?
+    fileprivate private(set) var earliestDeadlineMilliseconds = Int64.max
+    /// A query may bring a definition that has not reached this node yet, and its parts must outlast that query.
     fileprivate var queriedMilliseconds = Int64.min
-    /// The latest slice of a query has left the part unfinished.
-    var isAwaited = false
+    /// `DerivedIndex.writeCount` at the last call of `keepUpWithWrites`.
+    private var keptUpCount = 0
 
     fileprivate static let recentMilliseconds: Int64 = 2000
     /// In the time that a walk needs for one bucket.
     private static let stepsPerDocument = 16
     private static let bytesPerStep = 32
+    /// How many bytes of a part are copied in the time in which one byte is indexed.
+    private static let copySpeedUp = 16
+    /// Upkeep may have this much in memory for each partition.
+    private static let readAheadBytesMax = 64 << 10
 
     init(_ definition: SearchIndex, seed: UInt64) {
         self.definition = definition
-        self.seed = seed
-        part = IndexPart(definition.schema, seed: seed)
-        super.init(name: definition.name, prefixes: definition.prefixes)
+        parts = [IndexPart(definition.schema, positions: IndexPart.allPositions, seed: seed)]
+        super.init(fingerprint: definition.fingerprint, prefixes: definition.prefixes)
     }
 
-    /// An empty part has this object, and the headers of its arrays.
-    override var footprintBytes: Int { super.footprintBytes + part.footprintBytes + 512 }
+    /// An empty part has its object, and the headers of its arrays.
+    override var footprintBytes: Int { parts.reduce(super.footprintBytes) { $0 + $1.footprintBytes + 512 } }
 
-    /// Starts again with an empty part if most entries are stale. Under enough writes that could keep a waiting query
-    /// from ever finding the part up to date, so the query comes first, unless it seems to have been abandoned.
-    fileprivate func rebuildIfStale(_ visit: PartitionVisit) {
-        guard part.needsRebuilding, !isAwaited || !wasQueriedRecently(visit) else { return }
-        part.forEachKey { markDirty($0) }
-        part = IndexPart(definition.schema, seed: seed)
-        visit.indexes.recountBytes(of: self)
+    private var isCurrent: Bool { !hasDirtyKeys && scanPosition == nil && readAhead == nil }
+
+    func part(at position: Int) -> IndexPart { parts[place(of: position)] }
+
+    private func place(of position: Int) -> Int {
+        (0..<parts.count - 1).firstSorted { parts[$0].positions.upperBound > position }
     }
 
     fileprivate func wasQueriedRecently(_ visit: PartitionVisit) -> Bool {
         queriedMilliseconds > visit.nowMilliseconds - Self.recentMilliseconds
     }
 
-    /// Reads `keysMin` dirty keys, and continues while steps are left. Returns whether the part is up to date.
+    /// Reads `keysMin` dirty keys, and continues while steps are left. Returns whether the parts are up to date.
+    @inline(__always)
     func refresh(_ visit: PartitionVisit, keysMin: Int = 0, stepsLeft: inout Int, memory: RequestMemory) -> Bool {
-        part.removeDue(atMilliseconds: visit.nowMilliseconds) { markDirty($0) }
-        guard hasDirtyKeys || scanPosition != nil else { return true }
+        if earliestDeadlineMilliseconds <= visit.nowMilliseconds {
+            for part in parts { part.removeDue(atMilliseconds: visit.nowMilliseconds) { markDirty($0) } }
+            earliestDeadlineMilliseconds = parts.reduce(.max) { min($0, $1.earliestDeadlineMilliseconds) }
+        }
+        if isCurrent { return true }
+        readDirtyKeys(visit, keysMin: keysMin, stepsLeft: &stepsLeft, memory: memory)
+        visit.indexes.recountBytes(of: self)
+        return isCurrent
+    }
+
+    /// Reads as many dirty keys as have been written since the last call, up to the work of one slice.
+    fileprivate func keepUpWithWrites(_ visit: PartitionVisit, memory: RequestMemory) {
+        let count = writeCount - exchange(&keptUpCount, with: writeCount)
+        var stepsLeft = min(count * Self.stepsPerDocument, visit.bucketsMax)
+        if count > 0 { _ = refresh(visit, keysMin: 1, stepsLeft: &stepsLeft, memory: memory) }
+    }
+
+    private func readDirtyKeys(_ visit: PartitionVisit, keysMin: Int, stepsLeft: inout Int, memory: RequestMemory) {
+        let store = visit.storeForReadingAhead
+        if store != nil, readAhead?.fetch.isComplete == false { return }
         let stemmer = Stemmer(language: definition.schema.language)
-        defer { visit.indexes.recountBytes(of: self) }
+        for key in readAhead?.keys ?? [] { _ = update(key, in: visit, stemmer, memory) }
+        readAhead = nil
+        var request = ColdRequest(bytesMax: Self.readAheadBytesMax)
+        var coldKeys: [[UInt8]] = []
         var keysLeft = keysMin
-        while stepsLeft > 0 {
+        while stepsLeft > 0, !request.isFull {
             if let key = takeDirtyKey() {
-                let bytes = key.withView { read(visit.key($0, database: Self.database), stemmer, memory) }
+                if store != nil { key.withView { visit.addDocument($0, of: definition, to: &request) } }
+                if request.ids.count > coldKeys.count {
+                    coldKeys.append(key)
+                    continue
+                }
+                let bytes = update(key, in: visit, stemmer, memory)
                 if keysLeft > 0 {
                     keysLeft -= 1
                 } else {
@@ -70,16 +102,31 @@ final class PartitionIndex: DerivedIndex {
                 break
             }
         }
-        return !hasDirtyKeys && scanPosition == nil
+        if let store, !coldKeys.isEmpty { readAhead = (coldKeys, store.beginFetch(request) {}) }
     }
 
     /// Returns about how many bytes it has indexed.
-    private func read(_ key: KeyHandle, _ stemmer: Stemmer, _ memory: RequestMemory) -> Int {
+    private func update(_ name: [UInt8], in visit: PartitionVisit, _ stemmer: Stemmer, _ memory: RequestMemory) -> Int {
+        name.withView { name in
+            let position = Int(UInt32(truncatingIfNeeded: visit.hash(of: name)))
+            let place = place(of: position)
+            let part = parts[place]
+            let bytes = read(visit.key(name, database: Self.database), into: part, at: position, stemmer, memory)
+            earliestDeadlineMilliseconds = min(earliestDeadlineMilliseconds, part.earliestDeadlineMilliseconds)
+            guard let successors = part.makeSuccessors() else { return bytes }
+            parts.replaceSubrange(place...place, with: successors)
+            return bytes + part.footprintBytes / Self.copySpeedUp
+        }
+    }
+
+    private func read(
+        _ key: KeyHandle, into part: IndexPart, at position: Int, _ stemmer: Stemmer, _ memory: RequestMemory
+    ) -> Int {
         guard key.type == definition.documentType, let document = key.peekCollection() else {
             part.remove(key.name)
             // After a conflict, this value may hide a document until it expires.
             if !key.isStandalone, let deadline = key.deadlineMilliseconds {
-                part.insertOther(key.name, deadlineMilliseconds: deadline)
+                part.insertOther(key.name, at: position, deadlineMilliseconds: deadline)
             }
             return 0
         }
@@ -88,7 +135,7 @@ final class PartitionIndex: DerivedIndex {
             document.forEach { field in deadline = [deadline, field.deadlineMilliseconds].compactMap(\.self).min() }
         }
         let matches = Result { () throws(SearchError) in try definition.matches(in: document, memory: memory) }
-        part.insert(key.name, matches: matches, deadlineMilliseconds: deadline, stemmer: stemmer)
+        part.insert(key.name, at: position, matches: matches, deadlineMilliseconds: deadline, stemmer: stemmer)
         return ((try? matches.get()) ?? []).joined().reduce(0) { $0 + $1.byteCount }
     }
 }
@@ -104,7 +151,13 @@ extension StoredValue {
 }
 
 extension PartitionVisit {
-    /// For a query. The part may still have to be refreshed.
+    /// Adds the key if it is cold and has the index's type.
+    func addDocument(_ name: ByteView, of index: SearchIndex, to request: inout ColdRequest) {
+        guard key(name, database: DerivedIndex.database).type == index.documentType else { return }
+        request.add(name, database: DerivedIndex.database, need: .whole, in: partition)
+    }
+
+    /// For a query. The parts may still have to be refreshed.
     func index(for definition: SearchIndex) -> PartitionIndex {
         let index = findOrAdd(definition)
         index.queriedMilliseconds = nowMilliseconds
@@ -112,13 +165,21 @@ extension PartitionVisit {
     }
 
     private func findOrAdd(_ definition: SearchIndex) -> PartitionIndex {
-        for case let index as PartitionIndex in indexes.byName[definition.name] ?? []
-        where index.definition === definition || index.definition.bytes == definition.bytes {
-            return index
+        let known = indexes.first(withFingerprint: definition.fingerprint) { index in
+            (index as? PartitionIndex).map { $0.definition === definition || $0.definition.bytes == definition.bytes }
+                ?? false
         }
+        if let known = known as? PartitionIndex { return known }
         let index = PartitionIndex(definition, seed: UInt64(randomNumber(below: .max)))
         indexes.add(index)
         return index
+    }
+
+    /// A writer's share of indexing. The caller has to end the frame, which has only read.
+    public func indexWrittenKeys(on node: Node) {
+        for case let index as PartitionIndex in indexes.all where hasData {
+            index.keepUpWithWrites(self, memory: RequestMemory(node))
+        }
     }
 
     /// One slice of background work: it drops the parts of former indexes, and builds and refreshes the others. Returns
@@ -135,10 +196,11 @@ extension PartitionVisit {
         var stepsLeft = bucketsMax
         let memory = RequestMemory(node)
         for index in wanted {
-            index.rebuildIfStale(self)
-            guard index.refresh(self, stepsLeft: &stepsLeft, memory: memory) else { return true }
-            if index.part.needsRebuilding { dueMilliseconds = nowMilliseconds }
-            dueMilliseconds = min(dueMilliseconds, index.part.earliestDeadlineMilliseconds)
+            guard index.refresh(self, stepsLeft: &stepsLeft, memory: memory) else {
+                // The next round of upkeep continues after a read from the tier.
+                return index.readAhead == nil
+            }
+            dueMilliseconds = min(dueMilliseconds, index.earliestDeadlineMilliseconds)
         }
         indexes.rest = (dueMilliseconds, generation)
         return false

@@ -55,9 +55,14 @@ let queryCommands: [Command] = [
 ]
 
 final class QueryTask: IndexTask {
-    private var run: QueryRun
+    private let run: QueryRun
     private let reading: RowReading
     private let user: [UInt8]
+    /// The result takes one of these forms: for a client, for a cursor, or for another node.
+    private var page: ResultPage?
+    private var cursorRows: [Row] = []
+    private var cursorBytes = 0
+    private var findings = ByteBuffer()
 
     init(_ arguments: Arguments, aggregates: Bool, user: [UInt8], _ index: SearchIndex, _ setting: Setting)
         throws(CommandError)
@@ -82,18 +87,44 @@ final class QueryTask: IndexTask {
         run.plan.timeoutMilliseconds == 0 ? .max : setting.nowMilliseconds + Int64(run.plan.timeoutMilliseconds)
     }
 
-    override func visit(_ part: PartitionIndex, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Bool {
+    override func visit(_ slice: PartSlice, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Int {
         if pass < passCount - 1 {
-            run.countTerms(in: part.part, isVisible: isVisible)
-            return true
+            run.countTerms(in: slice)
+            return slice.end
         }
         let loader = PartitionLoader(visit: visit, reading: reading)
-        try searching { () throws(SearchError) in try run.search(part.part, isVisible: isVisible, loader: loader) }
-        return true
+        do {
+            return try run.search(slice, loader: loader) { awaitsColdValues(of: slice.keys(of: $0), visit) }
+        } catch { throw .built(error.text) }
+    }
+
+    override func prepareReply() throws(CommandError) -> Bool {
+        guard let rows = try searching({ () throws(SearchError) in try run.takeRows() }) else { return true }
+        if setting.isPart {
+            for row in rows { row.write(to: &findings) }
+        } else if run.plan.cursor != nil {
+            cursorRows += rows
+            cursorBytes = rows.reduce(cursorBytes) { $0 + $1.footprintBytes }
+        } else if !rows.isEmpty {
+            openPage().append(rows[...])
+        }
+        return false
+    }
+
+    /// The total is known as soon as the run has given a row.
+    private func openPage() -> ResultPage {
+        let open =
+            page
+            ?? ResultPage(
+                totalCount: run.totalCount, run.plan.layout, run.plan.hitFormat,
+                protocolVersion: setting.protocolVersion)
+        page = open
+        return open
     }
 
     override func writeFindings(to bytes: inout ByteBuffer) throws(CommandError) {
-        try searching { () throws(SearchError) in try run.writeFindings(to: &bytes) }
+        bytes.append(varint: run.matchCount)
+        bytes.append(findings.view)
     }
 
     override func addFindings(from reader: inout ByteReader) throws(CommandError) {
@@ -101,14 +132,13 @@ final class QueryTask: IndexTask {
     }
 
     override func writeReply(to reply: inout ReplyWriter, randomWord: UInt64) throws(CommandError) {
-        let (rows, totalCount) = try searching { () throws(SearchError) in try run.takeResult() }
-        let result = ResultRows(rows: rows[...], totalCount: totalCount, layout: run.plan.layout)
-        guard let options = run.plan.cursor else { return result.write(to: &reply, as: run.plan.hitFormat) }
-        let cursor = QueryCursor(result, options, index: index.name, user: user)
+        while try !prepareReply() {}
+        guard let options = run.plan.cursor else { return openPage().write(to: &reply) }
+        let cursor = QueryCursor(cursorRows, bytes: cursorBytes, of: run, options, index: index.name, user: user)
         // A request always gets a minimum of memory, which open cursors must not add up.
         let clientBytes = setting.node.memory.clientBytes.load(ordering: .relaxed)
         let memory = RequestMemory(setting.node, countedBytes: clientBytes)
-        guard rows.count <= options.rowsPerRead || clientBytes + cursor.bytes <= memory.temporaryBytesMax else {
+        guard cursorRows.count <= options.rowsPerRead || clientBytes + cursor.bytes <= memory.temporaryBytesMax else {
             throw memory.refusal
         }
         // Lua and JavaScript hold this number exactly.
@@ -117,54 +147,72 @@ final class QueryTask: IndexTask {
     }
 }
 
-private struct ResultRows {
-    var rows: ArraySlice<Row>
-    let totalCount: Int
-    let layout: RowLayout
+/// Encodes the rows of one reply, in any number of slices.
+private final class ResultPage {
+    private let totalCount: Int
+    private let layout: RowLayout
+    /// Nil for an aggregation.
+    private let format: QueryPlan.HitFormat?
+    private let protocolVersion: UInt8
+    private let elements = BulkList()
 
-    /// `format` is nil for an aggregation.
-    func write(to reply: inout ReplyWriter, as format: QueryPlan.HitFormat?) {
-        let hasMaps = reply.protocolVersion == 3
+    init(totalCount: Int, _ layout: RowLayout, _ format: QueryPlan.HitFormat?, protocolVersion: UInt8) {
+        self.totalCount = totalCount
+        self.layout = layout
+        self.format = format
+        self.protocolVersion = protocolVersion
+        if hasMaps { return }
+        var head = ReplyWriter(capacity: 32)
+        head.integer(totalCount)
+        elements.append(encoded: head.buffer.view, count: 1)
+    }
+
+    private var hasMaps: Bool { protocolVersion == 3 }
+
+    func write(to reply: inout ReplyWriter) {
+        guard hasMaps else { return elements.write(to: &reply) }
+        reply.map(5)
+        reply.simple("attributes")
+        reply.array(0)
+        reply.simple("total_results")
+        reply.integer(totalCount)
+        reply.simple("format")
+        reply.simple("STRING")
+        reply.simple("results")
+        elements.write(to: &reply)
+        reply.simple("warning")
+        reply.array(0)
+    }
+
+    func append(_ rows: ArraySlice<Row>) {
+        var reply = ReplyWriter()
+        reply.protocolVersion = protocolVersion
         let hasContent = format?.hasContent ?? true
         let partCount = [format != nil, format?.scoreSlot != nil, format?.hasSortKey == true, hasContent].count { $0 }
-        func label(_ name: StaticString) { if hasMaps { reply.simple(name) } }
-        if hasMaps {
-            reply.map(5)
-            label("attributes")
-            reply.array(0)
-            label("total_results")
-            reply.integer(totalCount)
-            label("format")
-            reply.simple("STRING")
-            label("results")
-            reply.array(rows.count)
-        } else {
-            reply.array(1 + rows.count * partCount)
-            reply.integer(totalCount)
-        }
         for row in rows {
             if hasMaps { reply.map(partCount + 1) }
             if format != nil {
-                label("id")
+                if hasMaps { reply.simple("id") }
                 reply.bulk(bytes: row.key)
             }
             if let slot = format?.scoreSlot {
-                label("score")
+                if hasMaps { reply.simple("score") }
                 if case .number(let score) = row.values[slot] { reply.double(score) } else { reply.null() }
             }
             if let format, format.hasSortKey {
-                label("sortkey")
+                if hasMaps { reply.simple("sortkey") }
                 reply.bulk(bytes: format.sortSlot.flatMap { row.values[$0]?.sortKeyText })
             }
             if hasContent {
-                label("extra_attributes")
+                if hasMaps { reply.simple("extra_attributes") }
                 writeContent(of: row, to: &reply)
             }
-            label("values")
-            if hasMaps { reply.array(0) }
+            if hasMaps {
+                reply.simple("values")
+                reply.array(0)
+            }
         }
-        label("warning")
-        if hasMaps { reply.array(0) }
+        elements.append(encoded: reply.buffer.view, count: rows.count * (hasMaps ? 1 : partCount))
     }
 
     private func writeContent(of row: Row, to reply: inout ReplyWriter) {
@@ -195,32 +243,35 @@ extension Value {
 
 /// The aggregation has run to its end, so a cursor's rows do not change. Only the thread that has taken it uses it.
 private final class QueryCursor: StoredCursor, @unchecked Sendable {
-    private var unread: ResultRows
+    private var unread: ArraySlice<Row>
+    private let totalCount: Int
+    private let layout: RowLayout
     var rowsPerRead: Int
     let index: [UInt8]
     let user: [UInt8]
 
-    init(_ result: ResultRows, _ options: QueryPlan.CursorOptions, index: [UInt8], user: [UInt8]) {
-        unread = result
+    init(_ rows: [Row], bytes: Int, of run: QueryRun, _ options: QueryPlan.CursorOptions, index: [UInt8], user: [UInt8])
+    {
+        unread = rows[...]
+        totalCount = run.totalCount
+        layout = run.plan.layout
         rowsPerRead = options.rowsPerRead
         self.index = index
         self.user = user
-        super.init(
-            bytes: result.rows.reduce(0) { $0 + $1.footprintBytes },
-            idleMillisecondsMax: Int64(options.idleMillisecondsMax))
+        super.init(bytes: bytes, idleMillisecondsMax: Int64(options.idleMillisecondsMax))
     }
 
     /// Writes the next rows, and stores the cursor if it has more.
     func reply(to reply: inout ReplyWriter, id: Int64, _ node: Node, nowMilliseconds: Int64) throws(CommandError) {
-        var next = unread
-        next.rows = unread.rows.prefix(rowsPerRead)
-        unread.rows = unread.rows.dropFirst(rowsPerRead)
-        let hasMore = !unread.rows.isEmpty
+        let next = ResultPage(totalCount: totalCount, layout, nil, protocolVersion: reply.protocolVersion)
+        if !unread.isEmpty { next.append(unread.prefix(rowsPerRead)) }
+        unread = unread.dropFirst(rowsPerRead)
+        let hasMore = !unread.isEmpty
         if hasMore, !node.cluster.indexes.store(self, as: id, nowMilliseconds: nowMilliseconds, node.memory) {
             throw .built("ERR this node has \(IndexDirectory.cursorCountMax) open cursors already")
         }
         reply.array(2)
-        next.write(to: &reply, as: nil)
+        next.write(to: &reply)
         reply.integer(hasMore ? id : 0)
     }
 }

@@ -13,6 +13,7 @@ final class SearchIndex: StoredIndex, @unchecked Sendable {
     let words: [[UInt8]]
     /// One for each field of an index on JSON.
     let paths: [DocumentPath]
+    let fingerprint: UInt32
 
     private static let bytesMax = 1 << 20
 
@@ -23,6 +24,7 @@ final class SearchIndex: StoredIndex, @unchecked Sendable {
         let schema = try searching { () throws(SearchError) in try Schema(words: words) }
         self.schema = schema
         self.words = words
+        fingerprint = crc32c(bytes.view)
         paths = try (schema.keyType == .json ? schema.fields : []).map { (field) throws(CommandError) in
             guard let path = field.identifier.withView({ try? DocumentPath($0) }) else {
                 throw .built("Invalid JSONPath '\(field.identifier.text)' in attribute '\(field.name.text)'")
@@ -62,12 +64,6 @@ func searching<Result>(_ body: () throws(SearchError) -> Result) throws(CommandE
 
 /// The stored hash. Its partition must be locked.
 struct StoredIndexes {
-    /// The first byte of a field's name.
-    enum Kind: UInt8 {
-        case alias = 0x61
-        case definition = 0x69
-    }
-
     private let hash: KeyHandle
     private let directory: IndexDirectory
 
@@ -79,7 +75,7 @@ struct StoredIndexes {
     }
 
     /// Nil removes the field. Call `publish` after the last change.
-    func set(_ kind: Kind, named name: [UInt8], to value: [UInt8]?) {
+    func set(_ kind: IndexDirectory.FieldKind, named name: [UInt8], to value: [UInt8]?) {
         ([kind.rawValue] + name).withView { field in
             guard let value else { return _ = hash.makeCollection(.hash)?.remove(field) }
             value.withView { hash.makeCollection(.hash)?.elementToChange(field).set(.bytes($0)) }
@@ -102,7 +98,7 @@ struct StoredIndexes {
         hash.peekCollection()?.forEach { field in
             let name = Array(field.name.raw.dropFirst())
             field.withBytes { value in
-                switch field.name.raw.first.flatMap(Kind.init) {
+                switch field.name.raw.first.flatMap(IndexDirectory.FieldKind.init) {
                 case .alias: contents.aliases[name] = value.array
                 case .definition:
                     if let index = SearchIndex.reading(value, known: known), index.name == name {

@@ -17,6 +17,14 @@ struct Column<Element> {
         documents.append(UInt32(document))
     }
 
+    func copy(_ numbers: Renumbering, converting convert: (Element) -> Element = { $0 }) -> Column {
+        var copy = Column()
+        for index in values.indices {
+            if let document = numbers[Int(documents[index])] { copy.append(convert(values[index]), of: document) }
+        }
+        return copy
+    }
+
     func documents(among candidates: DocumentSet, where matches: (Element) -> Bool) -> DocumentSet {
         var found = DocumentSet(capacity: Int(documents.last ?? 0) + 1)
         for index in values.indices where candidates.contains(Int(documents[index])) && matches(values[index]) {
@@ -26,13 +34,8 @@ struct Column<Element> {
     }
 
     func firstValue(of document: Int) -> Element? {
-        var low = 0
-        var high = documents.count
-        while low < high {
-            let middle = (low + high) / 2
-            if documents[middle] < document { low = middle + 1 } else { high = middle }
-        }
-        return low < documents.count && documents[low] == document ? values[low] : nil
+        let place = documents.indices.firstSorted { documents[$0] >= document }
+        return place < documents.count && documents[place] == document ? values[place] : nil
     }
 }
 
@@ -104,50 +107,72 @@ struct VectorColumn {
         }
     }
 
+    func copy(_ numbers: Renumbering) -> VectorColumn {
+        let kept = documents.indices.filter { numbers[Int(documents[$0])] != nil }
+        func copy<Scalar>(of components: [Scalar]) -> [Scalar] {
+            let dimensions = components.count / max(documents.count, 1)
+            var copy: [Scalar] = []
+            copy.reserveCapacity(kept.count * dimensions)
+            for index in kept where dimensions > 0 { copy += components[index * dimensions..<(index + 1) * dimensions] }
+            return copy
+        }
+        var column = VectorColumn()
+        column.singles = copy(of: singles)
+        column.doubles = copy(of: doubles)
+        column.documents = documents.compactMap { numbers[Int($0)].map { UInt32($0) } }
+        return column
+    }
+
     /// For each document the distance of its nearest vector; NaN if it has none, or is no candidate.
     func distances(to target: Vector, _ metric: VectorFormat.Metric, among candidates: DocumentSet, documentCount: Int)
         -> [Double]
     {
         var distances = [Double](repeating: .nan, count: documentCount)
-        func scan<Scalar: BinaryFloatingPoint & SIMDScalar>(_ stored: [Scalar], _ target: [Scalar]) {
-            stored.withUnsafeBytes { stored in
-                target.withUnsafeBytes { target in
-                    for index in documents.indices where candidates.contains(Int(documents[index])) {
-                        let vector = UnsafeRawBufferPointer(rebasing: stored[(index * target.count)...])
-                        let distance = Double(Self.distance(vector, target, metric) as Scalar)
-                        // Components that are not finite put a vector last.
-                        let document = Int(documents[index])
-                        distances[document] = .minimum(distances[document], distance.isNaN ? .infinity : distance)
-                    }
+        for index in documents.indices where candidates.contains(Int(documents[index])) {
+            let found =
+                switch target {
+                case .single(let components): Double(distance(ofSingles: index, to: components, metric))
+                case .double(let components): distance(ofDoubles: index, to: components, metric)
                 }
-            }
-        }
-        switch target {
-        case .single(let components): scan(singles, components)
-        case .double(let components): scan(doubles, components)
+            // Components that are not finite put a vector last.
+            let document = Int(documents[index])
+            distances[document] = .minimum(distances[document], found.isNaN ? .infinity : found)
         }
         return distances
     }
 
     /// As in Redis, the Euclidean distance is squared, and the others are 1 minus the inner product.
-    @inline(__always)
-    private static func distance<Scalar: BinaryFloatingPoint & SIMDScalar>(
-        _ vector: UnsafeRawBufferPointer, _ target: UnsafeRawBufferPointer, _ metric: VectorFormat.Metric
-    ) -> Scalar {
-        guard let left = vector.baseAddress, let right = target.baseAddress else { return 0 }
-        let step = MemoryLayout<SIMD16<Scalar>>.size
-        let wholeBytes = target.count - target.count % step
-        var sums = SIMD16<Scalar>.zero
-        for offset in stride(from: 0, to: wholeBytes, by: step) {
-            let own = left.loadUnaligned(fromByteOffset: offset, as: SIMD16<Scalar>.self)
-            let other = right.loadUnaligned(fromByteOffset: offset, as: SIMD16<Scalar>.self)
-            sums += metric == .euclidean ? (own - other) * (own - other) : own * other
-        }
-        var sum = sums.sum()
-        for offset in stride(from: wholeBytes, to: target.count, by: MemoryLayout<Scalar>.size) {
-            let own = left.load(fromByteOffset: offset, as: Scalar.self)
-            let other = right.load(fromByteOffset: offset, as: Scalar.self)
+    private func distance(ofDoubles index: Int, to target: [Double], _ metric: VectorFormat.Metric) -> Double {
+        var sum = 0.0
+        for (own, other) in zip(doubles[(index * target.count)...], target) {
             sum += metric == .euclidean ? (own - other) * (own - other) : own * other
+        }
+        return metric == .euclidean ? sum : 1 - sum
+    }
+
+    /// The same for the usual precision. Generic SIMD code would look up the metadata of its type for every vector.
+    @inline(always)
+    private func distance(ofSingles index: Int, to target: [Float], _ metric: VectorFormat.Metric) -> Float {
+        let start = index * target.count
+        let wholeCount = target.count & ~15
+        var sums = SIMD16<Float>()
+        singles.withUnsafeBytes { stored in
+            target.withUnsafeBytes { target in
+                var place = 0
+                while place < wholeCount {
+                    let own = stored.loadUnaligned(fromByteOffset: 4 &* (start &+ place), as: SIMD16<Float>.self)
+                    let other = target.loadUnaligned(fromByteOffset: 4 &* place, as: SIMD16<Float>.self)
+                    sums += metric == .euclidean ? (own - other) * (own - other) : own * other
+                    place &+= 16
+                }
+            }
+        }
+        let halves = sums.lowHalf + sums.highHalf
+        let quarters = halves.lowHalf + halves.highHalf
+        var sum = (quarters[0] + quarters[1]) + (quarters[2] + quarters[3])
+        for place in wholeCount..<target.count {
+            let own = singles[start + place]
+            sum += metric == .euclidean ? (own - target[place]) * (own - target[place]) : own * target[place]
         }
         return metric == .euclidean ? sum : 1 - sum
     }

@@ -11,13 +11,25 @@ struct DocumentSet {
     var count: Int { words.reduce(0) { $0 + $1.nonzeroBitCount } }
     var footprintBytes: Int { words.footprintBytes }
 
+    var numbers: [Int] {
+        var numbers: [Int] = []
+        numbers.reserveCapacity(count)
+        forEach { numbers.append($0) }
+        return numbers
+    }
+
     @inline(__always)
     func contains(_ number: Int) -> Bool { number >> 6 < words.count && words[number >> 6] >> (number & 63) & 1 == 1 }
 
     @inline(__always)
     mutating func insert(_ number: Int) {
-        if number >> 6 >= words.count { words += repeatElement(0, count: number >> 6 + 1 - words.count) }
+        if number >> 6 >= words.count { grow(toWords: number >> 6 + 1) }
         words[number >> 6] |= 1 << (number & 63)
+    }
+
+    private mutating func grow(toWords count: Int) {
+        if words.isEmpty { return words = Array(repeating: 0, count: count) }
+        words += repeatElement(0, count: count - words.count)
     }
 
     mutating func remove(_ number: Int) {
@@ -26,7 +38,7 @@ struct DocumentSet {
 
     mutating func formUnion(_ other: DocumentSet) {
         if words.isEmpty { return self = other }
-        if words.count < other.words.count { words += repeatElement(0, count: other.words.count - words.count) }
+        if words.count < other.words.count { grow(toWords: other.words.count) }
         for index in other.words.indices { words[index] |= other.words[index] }
     }
 
@@ -40,6 +52,7 @@ struct DocumentSet {
         return result
     }
 
+    @inline(always)
     func filter(_ isKept: (Int) -> Bool) -> DocumentSet {
         var result = DocumentSet(capacity: words.count * 64)
         forEach { if isKept($0) { result.insert($0) } }
@@ -47,7 +60,7 @@ struct DocumentSet {
     }
 
     /// In ascending order.
-    @inline(__always)
+    @inline(always)
     func forEach<Failure: Error>(_ body: (Int) throws(Failure) -> Void) throws(Failure) {
         for index in words.indices {
             var word = words[index]
@@ -56,6 +69,28 @@ struct DocumentSet {
                 word &= word - 1
             }
         }
+    }
+}
+
+/// The numbers that some documents of a part get in its copy. Their order stays.
+struct Renumbering {
+    let kept: [Int]
+    private var numbers: [Int?]
+
+    init(keeping documents: DocumentSet, of count: Int) {
+        kept = documents.numbers
+        numbers = Array(repeating: nil, count: count)
+        for (number, former) in kept.enumerated() { numbers[former] = number }
+    }
+
+    var formerCount: Int { numbers.count }
+
+    subscript(former: Int) -> Int? { numbers[former] }
+
+    func apply(to documents: DocumentSet) -> DocumentSet {
+        var result = DocumentSet()
+        documents.forEach { if let number = numbers[$0] { result.insert(number) } }
+        return result
     }
 }
 

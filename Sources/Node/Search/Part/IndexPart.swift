@@ -1,7 +1,10 @@
 /// One index's structures for the documents of one partition.
 ///
 /// Documents are numbered densely, so that a result is a small bitmap. A changed document gets a new number, and its old
-/// entries stay until the owner rebuilds the part.
+/// entries stay until a copy replaces the part.
+///
+/// Each key has a *position*, which is taken from its hash. A full part divides its positions between two successors, so
+/// that searching one part never takes long. A query that resumes at a position sees each key once, as SCAN does.
 import A2Base
 
 public final class IndexPart {
@@ -18,7 +21,7 @@ public final class IndexPart {
 
     /// The structures of one field. Its kind decides which of them are used.
     struct FieldIndex {
-        var tags: InvertedIndex
+        let tags: InvertedIndex
         var numbers = Column<Double>()
         var places = Column<Coordinates>()
         var vectors = VectorColumn()
@@ -33,27 +36,37 @@ public final class IndexPart {
     }
 
     let schema: Schema
+    public let positions: Range<Int>
     private let seed: UInt64
-    private var keys: TermTable
+    let keys: TermTable
     /// The latest number of each key, and the key of each number.
     private var documentOfKey: [UInt32] = []
-    private var keyOfDocument: [UInt32] = []
+    private(set) var keyOfDocument: [UInt32] = []
+    private(set) var positionOfDocument: [UInt32] = []
     /// The numbers that stand for the present state of a key, and those of them that are documents. The others have
     /// failed, or only have a deadline at which the key may become a document.
     private var current = DocumentSet()
-    private(set) var live = DocumentSet()
+    private(set) var live = DocumentSet() { didSet { knownLiveTotals = nil } }
+    private var knownLiveTotals: TextTotals?
     private var failed = DocumentSet()
     public private(set) var latestFailure: Failure?
     private var deadlines = Column<Int64>()
     /// Until then `removeDue` has nothing to do.
     public private(set) var earliestDeadlineMilliseconds = Int64.max
-    private(set) var text: TextIndex
+    let text: TextIndex
     /// Empty until the first document, because most parts of a small index have none.
     private(set) var fields: [FieldIndex] = []
-    private var sortKeys: TermTable
+    private let sortKeys: TermTable
     private var staleCount = 0
 
-    public init(_ schema: Schema, seed: UInt64) {
+    public static var allPositions: Range<Int> { 0..<1 << 32 }
+    private static var keyCountMax: Int { 4096 }
+    /// These bound the time of a copy.
+    private static var postingBytesMax: Int { 512 << 10 }
+    private static var footprintBytesMax: Int { 8 << 20 }
+
+    public init(_ schema: Schema, positions: Range<Int>, seed: UInt64) {
+        self.positions = positions
         self.schema = schema
         self.seed = seed
         keys = TermTable(seed: seed)
@@ -66,13 +79,53 @@ public final class IndexPart {
     public var failureCount: Int { failed.count }
 
     public var footprintBytes: Int {
-        keys.footprintBytes + documentOfKey.footprintBytes + keyOfDocument.footprintBytes + 3 * current.footprintBytes
+        keys.footprintBytes + documentOfKey.footprintBytes + 2 * keyOfDocument.footprintBytes + 3
+            * current.footprintBytes
             + deadlines.footprintBytes + text.footprintBytes + sortKeys.footprintBytes
             + fields.reduce(fields.footprintBytes) { $0 + $1.footprintBytes }
     }
 
-    /// Whether most of its entries belong to former values.
-    public var needsRebuilding: Bool { 2 * staleCount > numberCount }
+    // MARK: Copying
+
+    /// The parts that should replace this one: two if it is full, and one if many of its entries are stale or scattered.
+    public func makeSuccessors() -> [IndexPart]? {
+        let keyCount = numberCount - staleCount
+        let postingBytes = fields.reduce(text.words.postingBytes) { $0 + $1.tags.postingBytes }
+        let isLarge = postingBytes > Self.postingBytesMax || footprintBytes > Self.footprintBytesMax
+        if keyCount > (isLarge ? 64 : Self.keyCountMax), positions.count > 1 {
+            return [positions.prefix(positions.count / 2), positions.dropFirst(positions.count / 2)].map { copy($0) }
+        }
+        let isScattered = text.words.isScattered || fields.contains { $0.tags.isScattered }
+        return 8 * staleCount > numberCount || isScattered ? [copy(positions)] : nil
+    }
+
+    private func copy(_ range: Range<Int>) -> IndexPart {
+        let copy = IndexPart(schema, positions: range, seed: seed)
+        let numbers = Renumbering(keeping: current.filter { range ~= Int(positionOfDocument[$0]) }, of: numberCount)
+        if numbers.kept.isEmpty { return copy }
+        for former in numbers.kept {
+            let position = Int(positionOfDocument[former])
+            let deadline = deadlines.firstValue(of: former)
+            withKey(of: former) { _ = copy.appendNumber(for: $0, at: position, deadlineMilliseconds: deadline) }
+        }
+        copy.live = numbers.apply(to: live)
+        copy.failed = numbers.apply(to: failed)
+        copy.latestFailure = latestFailure
+        copy.text.copy(text, numbers)
+        copy.fields = fields.map { former in
+            var field = FieldIndex(tags: InvertedIndex(seed: seed))
+            field.tags.copy(former.tags, numbers)
+            field.numbers = former.numbers.copy(numbers)
+            field.places = former.places.copy(numbers)
+            field.vectors = former.vectors.copy(numbers)
+            field.sortKeys = former.sortKeys.copy(numbers) {
+                sortKeys.withTerm(Int($0)) { UInt32(copy.sortKeys.insert($0)) }
+            }
+            field.missing = numbers.apply(to: former.missing)
+            return field
+        }
+        return copy
+    }
 
     // MARK: Writing
 
@@ -87,16 +140,17 @@ public final class IndexPart {
     }
 
     /// Notes a key that is no document now, but may be one after its deadline.
-    public func insertOther(_ key: ByteView, deadlineMilliseconds: Int64) {
-        _ = appendNumber(for: key, deadlineMilliseconds: deadlineMilliseconds)
+    public func insertOther(_ key: ByteView, at position: Int, deadlineMilliseconds: Int64) {
+        _ = appendNumber(for: key, at: position, deadlineMilliseconds: deadlineMilliseconds)
         text.append([], schema, Stemmer(language: schema.language))
     }
 
     /// `matches` has the values at the identifier of each field. The deadline is the first at which one may change.
     public func insert(
-        _ key: ByteView, matches: Result<[[StoredValue]], SearchError>, deadlineMilliseconds: Int64?, stemmer: Stemmer
+        _ key: ByteView, at position: Int, matches: Result<[[StoredValue]], SearchError>, deadlineMilliseconds: Int64?,
+        stemmer: Stemmer
     ) {
-        let number = appendNumber(for: key, deadlineMilliseconds: deadlineMilliseconds)
+        let number = appendNumber(for: key, at: position, deadlineMilliseconds: deadlineMilliseconds)
         var texts: [(field: Int, values: [[UInt8]])] = []
         do throws(SearchError) {
             let matches = try matches.get()
@@ -119,13 +173,14 @@ public final class IndexPart {
         text.append(texts, schema, stemmer)
     }
 
-    private func appendNumber(for key: ByteView, deadlineMilliseconds: Int64?) -> Int {
+    private func appendNumber(for key: ByteView, at position: Int, deadlineMilliseconds: Int64?) -> Int {
         remove(key)
         let number = numberCount
         let keyNumber = keys.insert(key)
         if keyNumber == documentOfKey.count { documentOfKey.append(0) }
         documentOfKey[keyNumber] = UInt32(number)
         keyOfDocument.append(UInt32(keyNumber))
+        positionOfDocument.append(UInt32(position))
         current.insert(number)
         if let deadlineMilliseconds {
             deadlines.append(deadlineMilliseconds, of: number)
@@ -194,16 +249,10 @@ public final class IndexPart {
 
     func document(of key: ByteView) -> Int? { keys.number(of: key).map { Int(documentOfKey[$0]) } }
 
-    /// Visits every key that a rebuilt part has to read.
-    public func forEachKey(_ body: (ByteView) -> Void) { current.forEach { withKey(of: $0, body) } }
-
-    public func forEachDocumentKey(_ body: (ByteView) -> Void) { live.forEach { withKey(of: $0, body) } }
-
-    public func documentCount(where isVisible: ((ByteView) -> Bool)?) -> Int { documents(where: isVisible).count }
-
-    func documents(where isVisible: ((ByteView) -> Bool)?) -> DocumentSet {
-        guard let isVisible else { return live }
-        return live.filter { withKey(of: $0, isVisible) }
+    fileprivate var liveTotals: TextTotals {
+        let totals = knownLiveTotals ?? text.totals(of: live)
+        knownLiveTotals = totals
+        return totals
     }
 
     /// For a numeric field, or one with sort keys.
@@ -211,4 +260,27 @@ public final class IndexPart {
         if schema.fields[field].isNumeric { return fields[field].numbers.firstValue(of: document).map(Value.number) }
         return fields[field].sortKeys.firstValue(of: document).map { .text(sortKeys.withTerm(Int($0), \.array)) }
     }
+}
+
+/// The documents of a part that a query has yet to see. Valid until the part changes.
+public struct PartSlice {
+    public let part: IndexPart
+    public let start: Int
+    /// Nil for all of them.
+    private var selection: DocumentSet?
+
+    public init(_ part: IndexPart, from start: Int, where isVisible: ((ByteView) -> Bool)?) {
+        self.part = part
+        self.start = start
+        if start > part.positions.lowerBound { selection = part.live.filter { part.positionOfDocument[$0] >= start } }
+        if let isVisible { selection = documents.filter { part.withKey(of: $0, isVisible) } }
+    }
+
+    public var end: Int { part.positions.upperBound }
+    var documents: DocumentSet { selection ?? part.live }
+    var totals: TextTotals { selection.map { part.text.totals(of: $0) } ?? part.liveTotals }
+    public var documentCount: Int { documents.count }
+    public var keys: [[UInt8]] { keys(of: documents.numbers) }
+
+    public func keys(of documents: [Int]) -> [[UInt8]] { documents.map { part.withKey(of: $0, \.array) } }
 }

@@ -1,15 +1,18 @@
 /// Numbers byte strings densely, and lists the documents in which each occurs.
 ///
 /// Each of the 256 partitions has its own tables, so most terms have very few documents. A table therefore consists of a
-/// few flat arrays, with no allocation for a term. Nothing is ever removed: the part is rebuilt instead.
+/// few flat arrays, with no allocation for a term. Nothing is ever removed: the part is copied instead.
+///
+/// The tables are classes, because each use of a struct would retain and release all its arrays.
 import A2Base
 
-struct TermTable {
+final class TermTable {
     private let seed: UInt64
     private var bytes: [UInt8] = []
     /// Where each term ends in `bytes`.
     private var ends: [Int] = []
-    /// Open addressing. A slot holds a term's number plus one, or zero.
+    /// Open addressing. A slot holds a term's number plus one, or zero. Its spare high bits are those of the term's
+    /// hash, so that a search rarely reads another term.
     private var slots: [UInt32] = []
 
     init(seed: UInt64) { self.seed = seed }
@@ -23,35 +26,55 @@ struct TermTable {
         return bytes.withView { body($0.slice(start, ends[number] - start)) }
     }
 
+    /// Reads byte by byte, because lending a view would retain and release the array.
+    @inline(always)
+    func isTerm(_ number: Int, after other: [UInt8]) -> Bool {
+        let start = number == 0 ? 0 : ends[number - 1]
+        let length = ends[number] - start
+        for offset in 0..<min(length, other.count) where bytes[start + offset] != other[offset] {
+            return bytes[start + offset] > other[offset]
+        }
+        return length > other.count
+    }
+
     func number(of term: ByteView) -> Int? {
-        guard !slots.isEmpty, case let entry = slots[slot(for: term)], entry != 0 else { return nil }
-        return Int(entry) - 1
+        guard !slots.isEmpty, case let entry = slots[find(term).slot], entry != 0 else { return nil }
+        return number(in: entry)
     }
 
     /// A new term gets the next number.
-    mutating func insert(_ term: ByteView) -> Int {
+    func insert(_ term: ByteView) -> Int {
         if 4 * count >= 3 * slots.count { grow() }
-        let slot = slot(for: term)
+        let (slot, tag) = find(term)
         if slots[slot] == 0 {
             bytes.makeRoom(for: term.count)
             bytes += term.raw
             ends.makeRoom(for: 1)
             ends.append(bytes.count)
-            slots[slot] = UInt32(count)
+            slots[slot] = tag | UInt32(count)
         }
-        return Int(slots[slot]) - 1
+        return number(in: slots[slot])
     }
 
-    private func slot(for term: ByteView) -> Int {
-        let mask = slots.count - 1
-        var slot = Int(truncatingIfNeeded: keyHash(term, seed: seed)) & mask
-        while slots[slot] != 0, withTerm(Int(slots[slot]) - 1, { $0 != term }) { slot = (slot + 1) & mask }
-        return slot
+    private func number(in entry: UInt32) -> Int { Int(entry) & (slots.count - 1) - 1 }
+
+    private func find(_ term: ByteView) -> (slot: Int, tag: UInt32) {
+        let mask = UInt32(slots.count - 1)
+        let hash = UInt32(truncatingIfNeeded: keyHash(term, seed: seed))
+        var slot = hash & mask
+        while case let entry = slots[Int(slot)], entry != 0 {
+            if entry & ~mask == hash & ~mask, withTerm(number(in: entry), { $0 == term }) { break }
+            slot = (slot &+ 1) & mask
+        }
+        return (Int(slot), hash & ~mask)
     }
 
-    private mutating func grow() {
+    private func grow() {
         slots = Array(repeating: 0, count: max(2 * slots.count, 8))
-        for number in 0..<count { slots[withTerm(number, slot(for:))] = UInt32(number + 1) }
+        for number in 0..<count {
+            let (slot, tag) = withTerm(number) { find($0) }
+            slots[slot] = tag | UInt32(number + 1)
+        }
     }
 }
 
@@ -72,21 +95,48 @@ struct Posting {
     }
 }
 
-/// The postings of all terms, in the order of their arrival. Each links to the previous one of its term.
+/// The postings of all terms, in one array. Each links to the previous one of its term.
+///
+/// New postings are appended, and each of these costs a query a cache miss. A copy has those of a term side by side.
 ///
 ///     posting = distanceBack document field count positionStep...      all varints
-struct InvertedIndex {
-    private(set) var terms: TermTable
+final class InvertedIndex {
+    let terms: TermTable
     private var postings: [UInt8] = []
     /// For each term, the offset of its latest posting; -1 before the first.
     private var latest: [Int] = []
+    private var copiedBytes = 0
+
+    var postingBytes: Int { postings.count }
+    var isScattered: Bool { postings.count - copiedBytes > 1024 + copiedBytes / 4 }
 
     init(seed: UInt64) { terms = TermTable(seed: seed) }
 
     var footprintBytes: Int { terms.footprintBytes + postings.footprintBytes + latest.footprintBytes }
 
-    mutating func insert(_ term: [UInt8]) -> Int {
-        let number = term.withView { terms.insert($0) }
+    /// Fills an empty index. Returns the new number of each term of `other`; nil if none of its documents is left.
+    @discardableResult
+    func copy(_ other: InvertedIndex, _ numbers: Renumbering) -> [Int?] {
+        postings.reserveCapacity(other.postings.count * numbers.kept.count / max(numbers.formerCount, 1))
+        defer { copiedBytes = postings.count }
+        return (0..<other.terms.count).map { former in
+            var number: Int?
+            other.forEachPosting(of: former) { posting in
+                guard let document = numbers[posting.document] else { return }
+                let term = number ?? other.terms.withTerm(former) { insert($0) }
+                number = term
+                beginPosting(term: term, document: document, field: posting.field, count: posting.count)
+                var steps = posting.positions
+                for _ in 0..<posting.count { append(varint: Int(steps.varint())) }
+            }
+            return number
+        }
+    }
+
+    func insert(_ term: [UInt8]) -> Int { term.withView { insert($0) } }
+
+    private func insert(_ term: ByteView) -> Int {
+        let number = terms.insert(term)
         if number == latest.count {
             latest.makeRoom(for: 1)
             latest.append(-1)
@@ -95,17 +145,21 @@ struct InvertedIndex {
     }
 
     /// The positions ascend.
-    mutating func add(term: Int, document: Int, field: Int, positions: some Collection<Int>) {
-        let offset = exchange(&latest[term], with: postings.count)
-        append(varint: offset < 0 ? 0 : postings.count - offset)
-        append(varint: document)
-        append(varint: field)
-        append(varint: positions.count)
+    func add(term: Int, document: Int, field: Int, positions: some Collection<Int>) {
+        beginPosting(term: term, document: document, field: field, count: positions.count)
         var previous = 0
         for position in positions { append(varint: position - exchange(&previous, with: position)) }
     }
 
-    private mutating func append(varint number: Int) {
+    private func beginPosting(term: Int, document: Int, field: Int, count: Int) {
+        let offset = exchange(&latest[term], with: postings.count)
+        append(varint: offset < 0 ? 0 : postings.count - offset)
+        append(varint: document)
+        append(varint: field)
+        append(varint: count)
+    }
+
+    private func append(varint number: Int) {
         postings.makeRoom(for: 10)
         var rest = number
         while rest >= 128 {
@@ -116,6 +170,7 @@ struct InvertedIndex {
     }
 
     /// Includes the postings of removed documents.
+    @inline(always)
     func forEachPosting(of term: Int, _ body: (Posting) -> Void) {
         postings.withView { postings in
             var offset = latest[term]

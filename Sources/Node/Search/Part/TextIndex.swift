@@ -1,10 +1,15 @@
 /// The words of all text fields of one part, their stems, and the lengths of the documents.
 import A2Base
 
-struct TextIndex {
-    private var words: InvertedIndex
+struct TextTotals {
+    var documentCount = 0
+    var length = 0.0
+}
+
+final class TextIndex {
+    let words: InvertedIndex
     /// A stem has no postings of its own, but a chain of the words that were reduced to it.
-    private var stems: TermTable
+    private let stems: TermTable
     private var latestWordOfStem: [UInt32] = []
     private var previousWordOfStem: [UInt32] = []
     /// For each document, the weights of all its words, and those of its most frequent word in any field.
@@ -25,8 +30,27 @@ struct TextIndex {
             + previousWordOfStem.footprintBytes + lengths.footprintBytes + topFrequencies.footprintBytes
     }
 
+    /// Fills an empty index.
+    func copy(_ other: TextIndex, _ numbers: Renumbering) {
+        lengths = numbers.kept.map { other.lengths[$0] }
+        topFrequencies = numbers.kept.map { other.topFrequencies[$0] }
+        let wordNumbers = words.copy(other.words, numbers)
+        previousWordOfStem = Array(repeating: Self.chainEnd, count: words.terms.count)
+        for stem in 0..<other.stems.count {
+            other.forEachWord(ofStem: stem) { former in
+                if let word = wordNumbers[former] { other.stems.withTerm(stem) { link(word, toStem: $0) } }
+            }
+        }
+    }
+
+    func totals(of documents: DocumentSet) -> TextTotals {
+        var totals = TextTotals(documentCount: documents.count)
+        documents.forEach { totals.length += Double(lengths[$0]) }
+        return totals
+    }
+
     /// Adds the next document. Call it for every number, also without texts.
-    mutating func append(_ texts: [(field: Int, values: [[UInt8]])], _ schema: Schema, _ stemmer: Stemmer) {
+    func append(_ texts: [(field: Int, values: [[UInt8]])], _ schema: Schema, _ stemmer: Stemmer) {
         var position = 0
         var length = 0.0
         var topFrequency = 0.0
@@ -58,30 +82,40 @@ struct TextIndex {
         topFrequencies.append(Float(topFrequency))
     }
 
-    private mutating func number(of word: [UInt8], _ stemmer: Stemmer) -> Int {
+    private func number(of word: [UInt8], _ stemmer: Stemmer) -> Int {
         let number = words.insert(word)
         guard number == previousWordOfStem.count else { return number }
-        var previous = Self.chainEnd
-        if case let stem = stemmer.stem(of: word), stem != word {
-            let stemNumber = stem.withView { stems.insert($0) }
-            if stemNumber == latestWordOfStem.count { latestWordOfStem.append(Self.chainEnd) }
-            previous = exchange(&latestWordOfStem[stemNumber], with: UInt32(number))
-        }
         previousWordOfStem.makeRoom(for: 1)
-        previousWordOfStem.append(previous)
+        previousWordOfStem.append(Self.chainEnd)
+        if case let stem = stemmer.stem(of: word), stem != word { stem.withView { link(number, toStem: $0) } }
         return number
     }
 
-    /// Includes the postings of removed documents.
-    func forEachPosting(of term: TextTerm, _ body: (Posting) -> Void) {
-        func visit(_ word: Int) { words.forEachPosting(of: word) { if term.isInField[$0.field] { body($0) } } }
-        guard case .inflections(let stem) = term.pattern else {
-            return words.forEachTerm(matching: term.pattern, visit)
-        }
-        var word = stem.withView(stems.number(of:)).map { latestWordOfStem[$0] } ?? Self.chainEnd
+    private func link(_ word: Int, toStem stem: ByteView) {
+        let number = stems.insert(stem)
+        if number == latestWordOfStem.count { latestWordOfStem.append(Self.chainEnd) }
+        previousWordOfStem[word] = exchange(&latestWordOfStem[number], with: UInt32(word))
+    }
+
+    /// Visits the numbers of the words that a pattern stands for.
+    private func forEachWord(matching pattern: TermPattern, _ body: (Int) -> Void) {
+        guard case .inflections(let stem) = pattern else { return words.forEachTerm(matching: pattern, body) }
+        if let number = stem.withView(stems.number(of:)) { forEachWord(ofStem: number, body) }
+    }
+
+    private func forEachWord(ofStem stem: Int, _ body: (Int) -> Void) {
+        var word = latestWordOfStem[stem]
         while word != Self.chainEnd {
-            visit(Int(word))
+            body(Int(word))
             word = previousWordOfStem[Int(word)]
+        }
+    }
+
+    /// Includes the postings of removed documents.
+    @inline(always)
+    func forEachPosting(of term: TextTerm, _ body: (Posting) -> Void) {
+        forEachWord(matching: term.pattern) { word in
+            words.forEachPosting(of: word) { if term.isInField[$0.field] { body($0) } }
         }
     }
 }

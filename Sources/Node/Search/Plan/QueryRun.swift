@@ -11,18 +11,24 @@ public protocol DocumentLoader {
     func allFields(of key: ByteView) throws(SearchError) -> [(name: [UInt8], value: [UInt8])]
 }
 
-public struct QueryRun {
+public final class QueryRun {
     public let plan: QueryPlan
-    private var statistics: TermStatistics
     private var pipeline: Pipeline
-    private var matchCount = 0
-    /// Otherwise every score is zero.
-    private let computesScores: Bool
+    /// If the first step sorts, a row that it would drop need not be loaded.
+    private let sorter: Sorter?
+    private var source: RowSource?
+    public private(set) var matchCount = 0
+    /// Nil if every score is zero.
+    private let scores: Scores?
+    /// Whether `countTerms` has to see every part before `search` sees the first.
+    public let needsTermCounts: Bool
+
+    /// This many rows are made in one slice, whatever their size.
+    private static var rowsPerSliceMin: Int { 16 }
 
     public init(_ plan: QueryPlan, onlyCollects: Bool, bytesMax: Int) {
         self.plan = plan
-        computesScores = plan.hasScores && plan.query.root.canScore
-        statistics = TermStatistics(for: plan.query)
+        scores = plan.hasScores && plan.query.root.canScore ? Scores(for: plan) : nil
         var steps = plan.steps
         if onlyCollects {
             // Any of the rows up to the end of the first page may be on that page.
@@ -30,50 +36,72 @@ public struct QueryRun {
                 if case .arrange(let keys, let page) = steps.first { [.arrange(keys, 0..<page.upperBound)] } else { [] }
         }
         pipeline = Pipeline(steps, bytesMax: bytesMax)
+        sorter = pipeline.firstSorter
+        needsTermCounts = scores != nil && !plan.query.terms.isEmpty && sorter?.countMax != 0
     }
 
-    /// Whether `countTerms` has to see every part before `search` sees the first.
-    public var needsTermCounts: Bool {
-        computesScores && !plan.query.terms.isEmpty && pipeline.firstSorter?.countMax != 0
-    }
+    public func countTerms(in slice: PartSlice) { scores?.statistics.add(slice, for: plan.query.terms) }
 
-    public mutating func countTerms(in part: IndexPart, isVisible: ((ByteView) -> Bool)?) {
-        statistics.add(part.documents(where: isVisible), of: part, for: plan.query)
-    }
-
-    public mutating func search(_ part: IndexPart, isVisible: ((ByteView) -> Bool)?, loader: some DocumentLoader)
-        throws(SearchError)
+    /// Returns the position up to which it has searched. `postpones` gets the documents that are about to be loaded, and
+    /// ends the search before it has begun if it returns true.
+    public func search(_ slice: PartSlice, loader: some DocumentLoader, postpones: ([Int]) -> Bool)
+        throws(SearchError) -> Int
     {
-        let documents = part.documents(where: isVisible)
-        if documents.isEmpty { return }
-        var matcher = Matcher(part, plan.query)
-        let matches = matcher.matches(among: documents)
-        matchCount += matches.count
-        if matches.isEmpty || pipeline.firstSorter?.countMax == 0 { return }
-        let scores = computesScores ? Scores(of: matches, &matcher, plan.scorer, statistics) : nil
-        let source = RowSource(layout: plan.layout, matcher: matcher, scores: scores, loader: loader)
-        guard let sorter = pipeline.firstSorter else {
-            return try matches.forEach { (document) throws(SearchError) in try pipeline.add(source.row(of: document)) }
+        let documents = slice.documents
+        if documents.isEmpty { return slice.end }
+        if source == nil { source = RowSource(plan.layout, Matcher(slice.part, plan.query), scores) }
+        guard let source, case let matches = source.matcher.matches(in: slice.part, among: documents), !matches.isEmpty
+        else { return slice.end }
+        var contenders: [Int] = []
+        if sorter?.countMax != 0 {
+            scores?.compute(for: matches, source.matcher)
+            contenders =
+                sorter.map { source.contenders(among: matches, for: $0, trimsTo: Self.rowsPerSliceMin) }
+                ?? matches.numbers
         }
-        for document in try source.contenders(among: matches, for: sorter) {
-            try pipeline.add(source.row(of: document))
-        }
+        let end = contenders.isEmpty ? slice.end : try addRows(of: contenders, in: slice, source, loader, postpones)
+        matchCount +=
+            end == slice.end ? matches.count : matches.filter { slice.part.positionOfDocument[$0] < end }.count
+        return end
     }
 
-    /// The rows of the reply, and how many there would be without its LIMIT.
-    public mutating func takeResult() throws(SearchError) -> (rows: [Row], totalCount: Int) {
-        let rows = try pipeline.takeResult()
+    /// Returns the position of the first document that is left for another slice.
+    private func addRows(
+        of contenders: [Int], in slice: PartSlice, _ source: RowSource, _ loader: some DocumentLoader,
+        _ postpones: ([Int]) -> Bool
+    ) throws(SearchError) -> Int {
+        let positions = slice.part.positionOfDocument
+        let documents =
+            contenders.count > Self.rowsPerSliceMin ? contenders.sorted { positions[$0] < positions[$1] } : contenders
+        let loads = plan.layout.loadsAllFields || !plan.layout.identifiers.isEmpty
+        if loads, postpones(Array(documents.prefix(RowBudget.rowsMax))) { return slice.start }
+        var budget = RowBudget()
+        for (index, document) in documents.enumerated() {
+            if budget.isSpent, index >= Self.rowsPerSliceMin, positions[document] > positions[documents[index - 1]] {
+                return Int(positions[document])
+            }
+            if let sorter, try !source.mayEnter(sorter, document, loader) {
+                budget.spend(bytes: 0)
+                continue
+            }
+            let row = try source.row(of: document, loader)
+            budget.spend(bytes: row.footprintBytes)
+            try pipeline.add(row)
+        }
+        return slice.end
+    }
+
+    /// One slice of the work after the last match. Returns the next rows of the reply, if any are ready; nil at the end.
+    public func takeRows() throws(SearchError) -> [Row]? { try pipeline.takeRows() }
+
+    /// How many rows the reply would have without its LIMIT. Valid once `takeRows` has returned a row, or nil.
+    public var totalCount: Int {
         // KNN sorts and pages before any step of the client's, and the matches that it drops are no results.
-        return (rows, pipeline.totalCount(matchCount: matchCount, skippedStages: plan.query.nearest == nil ? 0 : 2))
+        pipeline.totalCount(matchCount: matchCount, skippedStages: plan.query.nearest == nil ? 0 : 2)
     }
 
-    public mutating func writeFindings(to bytes: inout ByteBuffer) throws(SearchError) {
-        bytes.append(varint: matchCount)
-        for row in try pipeline.takeResult() { row.write(to: &bytes) }
-    }
-
-    /// Reads to the end, or until the reader fails.
-    public mutating func addFindings(from reader: inout ByteReader) throws(SearchError) {
+    /// Reads the count of matches and the rows of another run, to the end or until the reader fails.
+    public func addFindings(from reader: inout ByteReader) throws(SearchError) {
         matchCount += Int(min(reader.varint(), UInt64(WordReader.integerMax)))
         while reader.isValid, !reader.isAtEnd {
             let row = Row(reading: &reader, slotCount: plan.layout.origins.count)
@@ -82,22 +110,36 @@ public struct QueryRun {
     }
 }
 
-/// Makes the rows of one part's matches.
-private struct RowSource<Loader: DocumentLoader> {
-    let layout: RowLayout
+/// Makes the rows of the matches in the matcher's present part.
+private final class RowSource {
+    private let layout: RowLayout
     let matcher: Matcher
-    let scores: Scores?
-    let loader: Loader
+    private let scores: Scores?
 
-    func row(of document: Int) throws(SearchError) -> Row {
+    init(_ layout: RowLayout, _ matcher: Matcher, _ scores: Scores?) {
+        self.layout = layout
+        self.matcher = matcher
+        self.scores = scores
+    }
+
+    func row(of document: Int, _ loader: some DocumentLoader) throws(SearchError) -> Row {
         var row = Row(key: matcher.part.withKey(of: document, \.array), values: [])
         row.values.reserveCapacity(layout.origins.count)
-        for origin in layout.origins { row.values.append(try value(origin, of: document)) }
+        for origin in layout.origins { row.values.append(try value(origin, of: document, loader)) }
         if layout.loadsAllFields { row.fields = try row.key.withView(loader.allFields(of:)) }
         return row
     }
 
-    private func value(_ origin: RowLayout.Origin, of document: Int) throws(SearchError) -> Value? {
+    private func value(_ origin: RowLayout.Origin, of document: Int, _ loader: some DocumentLoader) throws(SearchError)
+        -> Value?
+    {
+        guard case .stored(let identifier) = origin else { return indexedValue(origin, of: document) }
+        return try matcher.part.withKey(of: document, \.array).withView { (key) throws(SearchError) in
+            try loader.value(at: identifier, of: key)
+        }
+    }
+
+    private func indexedValue(_ origin: RowLayout.Origin, of document: Int) -> Value? {
         switch origin {
         case .key: return .text(matcher.part.withKey(of: document, \.array))
         case .score: return .number(scores?[document] ?? 0)
@@ -105,40 +147,66 @@ private struct RowSource<Loader: DocumentLoader> {
             guard !matcher.distances[vector].isEmpty, !matcher.distances[vector][document].isNaN else { return nil }
             return .number(matcher.distances[vector][document])
         case .indexed(let field): return matcher.part.sortValue(of: field, in: document)
-        case .stored(let identifier):
-            return try matcher.part.withKey(of: document, \.array).withView { (key) throws(SearchError) in
-                try loader.value(at: identifier, of: key)
-            }
-        case .computed: return nil
+        case .stored, .computed: return nil
         }
     }
 
-    /// The matches that the sorter may keep, judged by its first key. The others are never loaded.
-    func contenders(among matches: DocumentSet, for sorter: Sorter) throws(SearchError) -> [Int] {
+    /// Judges by the sorter's first key, which costs less than the whole row.
+    func mayEnter(_ sorter: Sorter, _ document: Int, _ loader: some DocumentLoader) throws(SearchError) -> Bool {
+        guard let last = sorter.last else { return true }
+        let key = sorter.keys[0]
+        let order = key.compare(try value(layout.origins[key.slot], of: document, loader), last.values[key.slot])
+        guard order == 0, sorter.keys.count == 1 else { return order <= 0 }
+        return matcher.part.withKey(of: document, \.array).precedes(last.key)
+    }
+
+    /// The matches that the sorter may keep, as far as the index can tell.
+    ///
+    /// If the sorter keeps at most `countMax` rows, only the best are returned. More could take several slices, and a
+    /// match must not give way to one that is deleted before its slice.
+    func contenders(among matches: DocumentSet, for sorter: Sorter, trimsTo countMax: Int) -> [Int] {
         let key = sorter.keys[0]
         let origin = layout.origins[key.slot]
+        if case .stored = origin { return matches.numbers }
         let isDecisive = sorter.keys.count == 1
-        let last = sorter.last
-        let lastValue = last?.values[key.slot]
-        let lastKey = last?.key ?? []
-        var found: [(document: Int, value: Value?)] = []
-        try matches.forEach { (document) throws(SearchError) in
-            let value = try value(origin, of: document)
-            let order = last == nil ? -1 : key.compare(value, lastValue)
-            if order > 0 { return }
-            if order == 0, isDecisive, matcher.part.withKey(of: document, { own in lastKey.withView { $0 < own } }) {
-                return
-            }
-            found.append((document, value))
-        }
-        guard isDecisive, found.count > sorter.countMax else { return found.map(\.document) }
-        found.sort { left, right in
+        let found = sorter.last.map { documents(among: matches, before: $0, by: key, isDecisive) } ?? matches.numbers
+        guard isDecisive, found.count > sorter.countMax, sorter.countMax <= countMax else { return found }
+        let part = matcher.part
+        let ordered = found.map { (document: $0, value: indexedValue(origin, of: $0)) }.sorted { left, right in
             let order = key.compare(left.value, right.value)
             if order != 0 { return order < 0 }
-            return matcher.part.withKey(of: left.document) { own in
-                matcher.part.withKey(of: right.document) { own < $0 }
-            }
+            return part.withKey(of: left.document) { own in part.withKey(of: right.document) { own < $0 } }
         }
-        return found.prefix(sorter.countMax).map(\.document)
+        return ordered.prefix(sorter.countMax).map(\.document)
+    }
+
+    /// Every match passes through here, so scores and distances are compared as plain numbers.
+    private func documents(among matches: DocumentSet, before last: Row, by key: SortKey, _ isDecisive: Bool) -> [Int] {
+        let origin = layout.origins[key.slot]
+        let lastValue = last.values[key.slot]
+        let tieBreaker = isDecisive ? last.key : nil
+        switch (origin, lastValue) {
+        case (.score, .number(let bound)) where !bound.isNaN:
+            return select(matches, tieBreaker) { key.compare(scores?[$0] ?? 0, bound) }
+        case (.distance(let vector), .number(let bound)) where !bound.isNaN && !matcher.distances[vector].isEmpty:
+            let distances = matcher.distances[vector]
+            return select(matches, tieBreaker) { distances[$0].isNaN ? 1 : key.compare(distances[$0], bound) }
+        default: return select(matches, tieBreaker) { key.compare(indexedValue(origin, of: $0), lastValue) }
+        }
+    }
+
+    /// The matches whose order is negative, and those at zero unless their keys follow `lastKey`.
+    @inline(always)
+    private func select(_ matches: DocumentSet, _ lastKey: [UInt8]?, order: (Int) -> Int) -> [Int] {
+        let keys = matcher.part.keys
+        let keyOfDocument = matcher.part.keyOfDocument
+        var found: [Int] = []
+        matches.forEach { document in
+            let order = order(document)
+            if order > 0 { return }
+            if order == 0, let lastKey, keys.isTerm(Int(keyOfDocument[document]), after: lastKey) { return }
+            found.append(document)
+        }
+        return found
     }
 }

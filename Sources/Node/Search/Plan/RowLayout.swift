@@ -13,7 +13,7 @@ public struct RowLayout: Sendable {
         case computed
     }
 
-    private let schema: Schema
+    let schema: Schema
     private(set) var origins: [Origin] = []
     /// The fields of a hash, or the paths in a JSON document, that rows need.
     public private(set) var identifiers: [[UInt8]] = []

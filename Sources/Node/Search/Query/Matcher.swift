@@ -1,27 +1,28 @@
-/// Evaluates a query in one part.
+/// Evaluates a query in one part after the other.
 import A2Base
 
-struct Matcher {
-    let part: IndexPart
+final class Matcher {
+    private(set) var part: IndexPart
     let query: Query
     /// For each vector of the query, the distances that have been computed, by document; otherwise NaN.
     private(set) var distances: [[Double]]
 
-    /// The part has at least one document.
     init(_ part: IndexPart, _ query: Query) {
         self.part = part
         self.query = query
         distances = query.vectors.map { _ in [] }
     }
 
-    /// For KNN, all that have a vector: the nearest are chosen across the parts.
-    mutating func matches(among documents: DocumentSet) -> DocumentSet {
+    /// The part has at least one document. For KNN, all that have a vector match: the nearest are chosen across the parts.
+    func matches(in part: IndexPart, among documents: DocumentSet) -> DocumentSet {
+        self.part = part
+        for vector in distances.indices { distances[vector] = [] }
         let found = matches(of: query.root, among: documents)
         guard let nearest = query.nearest else { return found }
         return matches(of: .vectorRange(vector: nearest.vector, radius: .infinity), among: found)
     }
 
-    mutating func matches(of node: QueryNode, among candidates: DocumentSet) -> DocumentSet {
+    func matches(of node: QueryNode, among candidates: DocumentSet) -> DocumentSet {
         var found = DocumentSet()
         switch node {
         case .nothing: break
@@ -60,7 +61,7 @@ struct Matcher {
     }
 
     /// The first evaluation of a node has the most candidates. Those for the scores repeat it with fewer.
-    private mutating func measure(_ vector: Int, among candidates: DocumentSet) -> [Double] {
+    private func measure(_ vector: Int, among candidates: DocumentSet) -> [Double] {
         if distances[vector].isEmpty {
             let target = query.vectors[vector]
             distances[vector] = part.fields[target.field].vectors.distances(

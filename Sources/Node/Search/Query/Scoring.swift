@@ -19,13 +19,15 @@ struct TermStatistics {
 
     init(for query: Query) { frequencies = query.terms.map { _ in 0 } }
 
-    mutating func add(_ documents: DocumentSet, of part: IndexPart, for query: Query) {
-        documentCount += documents.count
-        documents.forEach { totalLength += Double(part.text.lengths[$0]) }
-        for (index, term) in query.terms.enumerated() {
+    mutating func add(_ slice: PartSlice, for terms: [TextTerm]) {
+        let totals = slice.totals
+        documentCount += totals.documentCount
+        totalLength += totals.length
+        for index in terms.indices {
             var found = DocumentSet()
-            part.text.forEachPosting(of: term) { found.insert($0.document) }
-            found.formIntersection(documents)
+            slice.part.text.forEachPosting(of: terms[index]) { found.insert($0.document) }
+            if found.isEmpty { continue }
+            found.formIntersection(slice.documents)
             frequencies[index] += found.count
         }
     }
@@ -59,53 +61,68 @@ extension QueryNode {
     }
 }
 
-struct Scores {
+/// The scores of one part's matches at a time.
+final class Scores {
     private let scorer: Scorer
-    private let statistics: TermStatistics
-    private var sums: [Double]
+    var statistics: TermStatistics
+    private let fieldWeights: [Double]
+    private var sums: [Double] = []
     /// Zero between two terms.
-    private var frequencies: [Double]
+    private var frequencies: [Double] = []
+    /// The documents whose frequencies are not zero.
+    private var counted: [Int] = []
 
-    init(of matches: DocumentSet, _ matcher: inout Matcher, _ scorer: Scorer, _ statistics: TermStatistics) {
-        self.scorer = scorer
-        self.statistics = statistics
-        sums = Array(repeating: 0, count: matcher.part.numberCount)
-        frequencies = sums
-        add(matcher.query.root, for: matches, weight: matcher.part.schema.score, &matcher)
+    init(for plan: QueryPlan) {
+        scorer = plan.scorer
+        statistics = TermStatistics(for: plan.query)
+        fieldWeights = plan.layout.schema.fields.map { $0.textWeight ?? 1 }
+    }
+
+    func compute(for matches: DocumentSet, _ matcher: Matcher) {
+        if sums.count < matcher.part.numberCount {
+            sums = Array(repeating: 0, count: matcher.part.numberCount)
+            frequencies = sums
+        }
+        matches.forEach { sums[$0] = 0 }
+        let weight = matcher.part.schema.score
+        // The matches are those of the root, so it need not be evaluated again.
+        guard case .allOf(let nodes, _) = matcher.query.root else {
+            return add(matcher.query.root, for: matches, weight: weight, matcher)
+        }
+        for node in nodes { add(node, for: matches, weight: weight, matcher) }
     }
 
     /// Extreme weights must not make a score that cannot be ordered.
     subscript(document: Int) -> Double { sums[document].isNaN ? 0 : sums[document] }
 
     /// Adds the node's share to those of the candidates that it matches.
-    private mutating func add(_ node: QueryNode, for candidates: DocumentSet, weight: Double, _ matcher: inout Matcher)
-    {
+    private func add(_ node: QueryNode, for candidates: DocumentSet, weight: Double, _ matcher: Matcher) {
         switch node {
         case .everything: candidates.forEach { sums[$0] += weight }
         case .term(let term): add(term: term, for: candidates, weight: weight, matcher)
         case .allOf(let nodes, _):
             guard node.canScore else { return }
             let matches = matcher.matches(of: node, among: candidates)
-            for node in nodes { add(node, for: matches, weight: weight, &matcher) }
-        case .anyOf(let nodes): for node in nodes { add(node, for: candidates, weight: weight, &matcher) }
-        case .optional(let inner): add(inner, for: candidates, weight: weight, &matcher)
-        case .weighted(let inner, let factor): add(inner, for: candidates, weight: weight * factor, &matcher)
+            for node in nodes { add(node, for: matches, weight: weight, matcher) }
+        case .anyOf(let nodes): for node in nodes { add(node, for: candidates, weight: weight, matcher) }
+        case .optional(let inner): add(inner, for: candidates, weight: weight, matcher)
+        case .weighted(let inner, let factor): add(inner, for: candidates, weight: weight * factor, matcher)
         default: break
         }
     }
 
-    private mutating func add(term: Int, for candidates: DocumentSet, weight: Double, _ matcher: Matcher) {
-        let part = matcher.part
-        var found = DocumentSet()
-        part.text.forEachPosting(of: matcher.query.terms[term]) { posting in
-            guard candidates.contains(posting.document) else { return }
-            found.insert(posting.document)
-            frequencies[posting.document] += Double(posting.count) * (part.schema.fields[posting.field].textWeight ?? 1)
+    private func add(term: Int, for candidates: DocumentSet, weight: Double, _ matcher: Matcher) {
+        let text = matcher.part.text
+        text.forEachPosting(of: matcher.query.terms[term]) { posting in
+            guard candidates.contains(posting.document), fieldWeights[posting.field] > 0 else { return }
+            if frequencies[posting.document] == 0 { counted.append(posting.document) }
+            frequencies[posting.document] += Double(posting.count) * fieldWeights[posting.field]
         }
+        if counted.isEmpty { return }
         let factor = weight * statistics.rarity(of: term, scorer)
-        found.forEach { document in
-            guard case let frequency = frequencies[document], frequency > 0 else { return }
-            sums[document] += factor * statistics.prominence(frequency: frequency, in: document, of: part.text, scorer)
+        while let document = counted.popLast() {
+            sums[document] +=
+                factor * statistics.prominence(frequency: frequencies[document], in: document, of: text, scorer)
             frequencies[document] = 0
         }
     }

@@ -28,9 +28,10 @@ final class Grouper {
 
     private let keySlots: [Int]
     private let reducers: [Reducer]
-    private var groupsByKey: [[UInt8]: Int] = [:]
+    /// No order depends on the seed, so the process' own will do.
+    private let groupKeys = TermTable(seed: UInt64(truncatingIfNeeded: Hasher().finalize()))
     /// In the order of their first rows.
-    private var rows: [Row] = []
+    private var rows = RowQueue()
     /// One for each reducer of each group.
     private var totals: [Total] = []
     private var scratch = ByteBuffer()
@@ -44,21 +45,19 @@ final class Grouper {
     func add(_ row: Row) {
         scratch.removeAll()
         for slot in keySlots { scratch.append(row.values[slot] ?? .null) }
-        let key = scratch.array
-        let group = groupsByKey[key] ?? addGroup(key, of: row)
+        let group = groupKeys.insert(scratch.view)
+        if group == rows.addedCount { addGroup(scratch.array, of: row) }
         for (index, reducer) in reducers.enumerated() {
             add(reducer.input.flatMap { row.values[$0] }, to: &totals[group * reducers.count + index], reducer.function)
         }
     }
 
-    private func addGroup(_ key: [UInt8], of row: Row) -> Int {
+    private func addGroup(_ key: [UInt8], of row: Row) {
         var group = Row(key: key, values: row.values.map { _ in nil })
         for slot in keySlots { group.values[slot] = row.values[slot] ?? .null }
-        groupsByKey[key] = rows.count
         rows.append(group)
         totals += reducers.map { _ in Total() }
         footprintBytes += group.footprintBytes + reducers.count * MemoryLayout<Total>.stride
-        return rows.count - 1
     }
 
     private func add(_ value: Value?, to total: inout Total, _ function: Reducer.Function) {
@@ -83,11 +82,13 @@ final class Grouper {
         }
     }
 
-    func takeRows() -> [Row] {
-        var result = exchange(&rows, with: [])
-        for (index, total) in exchange(&totals, with: []).enumerated() {
-            let reducer = reducers[index % reducers.count]
-            result[index / reducers.count].values[reducer.output] =
+    /// The next group, after the last `add`.
+    func takeRow() -> Row? {
+        let first = rows.takenCount * reducers.count
+        guard var row = rows.take() else { return nil }
+        for (index, reducer) in reducers.enumerated() {
+            let total = exchange(&totals[first + index], with: Total())
+            row.values[reducer.output] =
                 switch reducer.function {
                 case .count: .number(Double(total.count))
                 case .sum, .minimum, .maximum: .number(total.number)
@@ -96,8 +97,6 @@ final class Grouper {
                 case .distinctList: .list(total.list)
                 }
         }
-        groupsByKey = [:]
-        footprintBytes = 0
-        return result
+        return row
     }
 }

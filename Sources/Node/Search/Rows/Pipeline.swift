@@ -19,7 +19,9 @@ struct Pipeline {
     private var stages: [Stage] = []
     /// How many rows have entered each stage.
     private var counts: [Int]
-    private var result: [Row] = []
+    private var result = RowQueue()
+    /// The stages before this one have passed on all their rows.
+    private var emptiedStageCount = 0
     private var heldBytes = 0
     private let bytesMax: Int
 
@@ -39,7 +41,6 @@ struct Pipeline {
         counts = stages.map { _ in 0 }
     }
 
-    /// If the first stage sorts, a row that it would drop need not be loaded.
     var firstSorter: Sorter? { if case .sort(let sorter) = stages.first { sorter } else { nil } }
 
     mutating func add(_ row: Row, toStage first: Int = 0) throws(SearchError) {
@@ -69,25 +70,45 @@ struct Pipeline {
         if heldBytes > bytesMax { throw .tooLarge }
     }
 
-    /// Call after the last row.
-    mutating func takeResult() throws(SearchError) -> [Row] {
-        for (index, stage) in stages.enumerated() {
-            var rows: [Row] = []
-            if case .group(let grouper) = stage {
-                heldBytes -= grouper.footprintBytes
-                rows = grouper.takeRows()
-            } else if case .sort(let sorter) = stage {
-                heldBytes -= sorter.footprintBytes
-                rows = sorter.takeRows()
+    /// One slice of the work after the last row. Returns no rows until the result is complete, and nil after its end.
+    mutating func takeRows() throws(SearchError) -> [Row]? {
+        var budget = RowBudget()
+        var rows: [Row] = []
+        while !budget.isSpent {
+            if emptiedStageCount < stages.count {
+                budget.spend(bytes: try passOnRow())
+                continue
             }
-            for row in rows { try add(row, toStage: index + 1) }
+            guard let row = result.take() else { return rows.isEmpty ? nil : rows }
+            budget.spend(bytes: row.footprintBytes)
+            rows.append(row)
         }
-        return result
+        return rows
+    }
+
+    /// Takes one step in the first stage that may still hold rows. Returns the bytes that have left it.
+    private mutating func passOnRow() throws(SearchError) -> Int {
+        var row: Row?
+        switch stages[emptiedStageCount] {
+        case .group(let grouper): row = grouper.takeRow()
+        case .sort(let sorter):
+            if sorter.sortOne() { return 0 }
+            row = sorter.takeRow()
+        case .apply, .filter, .page: break
+        }
+        guard let row else {
+            emptiedStageCount += 1
+            return 0
+        }
+        let bytes = row.footprintBytes
+        heldBytes -= bytes
+        try add(row, toStage: emptiedStageCount + 1)
+        return bytes
     }
 
     /// The number of results without the last sort and page. `matchCount` includes the rows that were never loaded.
     func totalCount(matchCount: Int, skippedStages: Int) -> Int {
-        var total = result.count
+        var total = result.addedCount
         for index in (skippedStages..<stages.count).reversed() {
             switch stages[index] {
             case .group, .filter: return total

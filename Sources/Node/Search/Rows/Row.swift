@@ -61,7 +61,7 @@ extension Row {
         fields = (0..<reader.count()).map { _ in (reader.lengthPrefixed().array, reader.lengthPrefixed().array) }
     }
 
-    func write(to bytes: inout ByteBuffer) {
+    public func write(to bytes: inout ByteBuffer) {
         bytes.append(lengthPrefixed: key)
         for value in values { bytes.append(value) }
         bytes.append(varint: fields.count)
@@ -69,6 +69,37 @@ extension Row {
             bytes.append(lengthPrefixed: name)
             bytes.append(lengthPrefixed: value)
         }
+    }
+}
+
+/// Lets go of each row as it is taken, because freeing all of them at once would stall other clients.
+struct RowQueue {
+    private var rows: [Row?] = []
+    private(set) var takenCount = 0
+
+    var addedCount: Int { rows.count }
+
+    mutating func append(_ row: Row) { rows.append(row) }
+
+    mutating func take() -> Row? {
+        guard takenCount < rows.count else { return nil }
+        takenCount += 1
+        return rows[takenCount - 1].take()
+    }
+}
+
+/// The rows that one slice may make, sort or encode, in about a millisecond.
+struct RowBudget {
+    private var rowsLeft = Self.rowsMax
+    private var bytesLeft = 256 << 10
+
+    static var rowsMax: Int { 512 }
+
+    var isSpent: Bool { rowsLeft <= 0 || bytesLeft <= 0 }
+
+    mutating func spend(bytes: Int) {
+        rowsLeft -= 1
+        bytesLeft -= bytes
     }
 }
 

@@ -9,12 +9,15 @@ struct SortKey {
     func compare(_ left: Value?, _ right: Value?) -> Int {
         let sign = isDescending ? -1 : 1
         switch (left, right) {
-        case (.number(let left), .number(let right)) where !left.isNaN && !right.isNaN:
-            return left == right ? 0 : left < right ? -sign : sign
+        case (.number(let left), .number(let right)) where !left.isNaN && !right.isNaN: return compare(left, right)
         case (.text(let left), .text(let right)): return left == right ? 0 : left.precedes(right) ? -sign : sign
         default: return Self.rank(of: left) - Self.rank(of: right)
         }
     }
+
+    /// Neither is NaN.
+    @inline(always)
+    func compare(_ left: Double, _ right: Double) -> Int { left == right ? 0 : (left < right) == isDescending ? 1 : -1 }
 
     private static func rank(of value: Value?) -> Int {
         switch value {
@@ -30,6 +33,8 @@ final class Sorter {
     let countMax: Int
     /// A binary heap with the last row on top.
     private var heap: [Row] = []
+    /// The rows that `sortOne` has taken from the heap, last row first.
+    private var sorted: [Row] = []
     private(set) var footprintBytes = 0
 
     /// There is at least one key.
@@ -61,19 +66,31 @@ final class Sorter {
             guard let last = heap.first, precedes(row, last) else { return }
             footprintBytes -= last.footprintBytes
             heap[0] = row
-            var parent = 0
-            while case var child = 2 * parent + 1, child < heap.count {
-                if child + 1 < heap.count, precedes(heap[child], heap[child + 1]) { child += 1 }
-                guard precedes(heap[parent], heap[child]) else { break }
-                heap.swapAt(parent, child)
-                parent = child
-            }
+            siftDown()
         }
         footprintBytes += row.footprintBytes
     }
 
-    func takeRows() -> [Row] {
-        footprintBytes = 0
-        return exchange(&heap, with: []).sorted(by: precedes)
+    private func siftDown() {
+        var parent = 0
+        while case var child = 2 * parent + 1, child < heap.count {
+            if child + 1 < heap.count, precedes(heap[child], heap[child + 1]) { child += 1 }
+            guard precedes(heap[parent], heap[child]) else { break }
+            heap.swapAt(parent, child)
+            parent = child
+        }
     }
+
+    /// One step of a heapsort, after the last `add`. Returns false once the rows are sorted.
+    func sortOne() -> Bool {
+        if heap.isEmpty { return false }
+        sorted.reserveCapacity(heap.count)
+        heap.swapAt(0, heap.count - 1)
+        sorted.append(heap.removeLast())
+        siftDown()
+        return true
+    }
+
+    /// The first of the sorted rows that are left.
+    func takeRow() -> Row? { sorted.popLast() }
 }

@@ -48,7 +48,7 @@ enum TermPattern {
         case .fuzzy(let characters, let distance):
             // A character has one to four bytes.
             term.count + distance >= characters.count && term.count <= 4 * (characters.count + distance)
-                && Self.isWithin(distance, characters, Self.characters(of: term))
+                && Self.isWithin(distance, characters, term)
         }
     }
 
@@ -76,32 +76,42 @@ enum TermPattern {
         return elements[element...].allSatisfy { $0 == .anyText }
     }
 
-    /// The bytes of each character in one number, which is enough to compare characters.
     private static func characters(of text: ByteView) -> [UInt32] {
         var characters: [UInt32] = []
-        for byte in text.raw {
-            let first = byte & 0xC0 == 0x80 ? characters.popLast() ?? 0 : 0
-            characters.append(first << 8 | UInt32(byte))
-        }
+        var offset = 0
+        while offset < text.count { characters.append(character(in: text, at: &offset)) }
         return characters
     }
 
-    /// Levenshtein's distance, row by row.
-    private static func isWithin(_ distance: Int, _ left: [UInt32], _ right: [UInt32]) -> Bool {
-        guard abs(left.count - right.count) <= distance else { return false }
-        var row = Array(0...right.count)
-        for character in left {
-            var diagonal = row[0]
-            row[0] += 1
-            var lowest = row[0]
-            for column in right.indices {
-                let replaced = diagonal + (character == right[column] ? 0 : 1)
-                diagonal = row[column + 1]
-                row[column + 1] = min(replaced, diagonal + 1, row[column] + 1)
-                lowest = min(lowest, row[column + 1])
+    /// The bytes of one character in one number, which is enough to compare characters. Moves past it.
+    private static func character(in text: ByteView, at offset: inout Int) -> UInt32 {
+        var character: UInt32 = 0
+        repeat {
+            character = character << 8 | UInt32(text[offset])
+            offset += 1
+        } while offset < text.count && text[offset] & 0xC0 == 0x80
+        return character
+    }
+
+    /// Levenshtein's distance, row by row. It allocates nothing, because it runs for most words of an index.
+    private static func isWithin(_ distance: Int, _ word: [UInt32], _ term: ByteView) -> Bool {
+        withUnsafeTemporaryAllocation(of: Int.self, capacity: word.count + 1) { row in
+            for column in 0...word.count { row[column] = column }
+            var offset = 0
+            while offset < term.count {
+                let character = character(in: term, at: &offset)
+                var diagonal = row[0]
+                row[0] += 1
+                var lowest = row[0]
+                for column in word.indices {
+                    let replaced = diagonal + (character == word[column] ? 0 : 1)
+                    diagonal = row[column + 1]
+                    row[column + 1] = min(replaced, min(diagonal, row[column]) + 1)
+                    lowest = min(lowest, row[column + 1])
+                }
+                if lowest > distance { return false }
             }
-            if lowest > distance { return false }
+            return row[word.count] <= distance
         }
-        return row[right.count] <= distance
     }
 }
