@@ -101,6 +101,27 @@ extension NodeHarness {
         #expect(300..<2000 ~= sliceCount)
     }
 
+    @Test("A query sees each document once, although its part divides and documents are rewritten between its slices")
+    func dividedParts() {
+        let count = 4090
+        for number in 0..<count { _ = harness("HSET", "d{a}\(number)", "n", "\(number)") }
+        harness.maintainAll()
+        let partition = Slots.partition(of: ByteView("{a}"))
+        var sliceCount = 0
+        let request = "FT.AGGREGATE i @n:[0\\x20inf] GROUPBY 0 REDUCE COUNT 0 AS c REDUCE SUM 1 @n AS s"
+        let reply = harness.run(Transcript.words(of: request)) {
+            sliceCount += 1
+            guard partition + 1...partition + 8 ~= sliceCount else { return }
+            for number in 0..<3 {
+                _ = harness("HSET", "d{a}new\(sliceCount)-\(number)", "n", "-1")
+                _ = harness("HSET", "d{a}\(3 * sliceCount + number)", "g", "rewritten")
+            }
+        }
+        #expect(Transcript.shown(reply) == "*2|:1|*4|$1|c|$4|\(count)|$1|s|$7|\(count * (count - 1) / 2)")
+        #expect(sliceCount >= Slots.partitionCount + 7, "the part was searched in one piece")
+        #expect(harness.hits("@n:[0 inf]", "SORTBY", "n", "LIMIT", "2000", "2") == ":\(count) d{a}2000 d{a}2001")
+    }
+
     @Test("A query fails at its timeout")
     func timeout() {
         let reply = harness.run(Transcript.words(of: "FT.SEARCH i * TIMEOUT 50")) { harness.nowMilliseconds += 1 }
@@ -165,6 +186,44 @@ extension NodeHarness {
         #expect(harness("FT.DROPINDEX", "i") == "+OK")
         harness.maintainAll()
         #expect(harness.node.memory.dataBytes < min(emptyBytes, 40_000))
+    }
+
+    @Test("Writers cannot outrun the index past maxmemory, and eviction frees its entries without upkeep")
+    func memoryLimit() {
+        harness.maintainAll()
+        let limit = harness.node.memory.dataBytes + 400_000
+        #expect(harness("CONFIG", "SET", "maxmemory", "\(limit)") == "+OK")
+        func write(_ number: Int) -> String {
+            harness(
+                "HSET", "d{\(number % 8)}\(number)", "u", (0..<30).map { "w\(number)x\($0)" }.joined(separator: " "))
+        }
+        var count = 0
+        while write(count) == ":1" { count += 1 }
+        #expect(harness.hits("*", "LIMIT", "0", "0") == ":\(count)")
+        #expect(harness.node.memory.dataBytes < limit + 40_000)
+        #expect(harness("CONFIG", "SET", "maxmemory-policy", "allkeys-random") == "+OK")
+        for number in count..<2 * count { #expect(write(number) == ":1") }
+        #expect(Int(harness("DBSIZE").dropFirst()) ?? 0 > count * 3 / 4)
+    }
+
+    @Test("The copy of a part has every kind of entry")
+    func copiedParts() {
+        let schema =
+            "t TEXT SORTABLE g TAG INDEXMISSING n NUMERIC p GEO v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2"
+        #expect(harness.line("FT.DROPINDEX i") == "+OK" && harness.line("FT.CREATE i SCHEMA " + schema) == "+OK")
+        for write in [
+            "{a}0 t walked g x n 0 p 9,9 v zz", "{a}1 t walking\\x20dogs n 1 p 1,1 v aa", "{a}2 t cats g y v bb",
+        ] {
+            _ = harness.line("HSET " + write)
+            harness.maintainAll()
+        }
+        _ = harness("DEL", "{a}0")
+        for query in [
+            "walk", "\"walking dogs\"", "ismissing(@g)", "-@g:{y}", "@n:[0 1]", "@p:[1 1 1 km]", "*=>[KNN 1 @v $v]",
+        ] {
+            #expect(harness.hits(query, "PARAMS", "2", "v", "aa", "DIALECT", "2") == ":1 {a}1", "\(query)")
+        }
+        #expect(harness.hits("*", "SORTBY", "t") == ":2 {a}2 {a}1")
     }
 
     @Test("A feature that a2 lacks gets an error that names it")

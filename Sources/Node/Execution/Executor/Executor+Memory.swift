@@ -9,8 +9,42 @@ import A2NodeState
 import Synchronization
 
 extension Executor {
+    /// Call after a commit, with the partition locked.
+    @inline(__always)
+    mutating func reportMemory(of index: Int) {
+        let partition = partitions[index]
+        node.memory.report(partition)
+        if !partition.pointee.indexes.isEmpty, partition.pointee.indexes.rest == nil, keyspaces.scope == nil {
+            unindexed.insert(index)
+        }
+    }
+
+    /// An index takes or frees the memory of a write only when it reads the key. If that were left to upkeep, writers
+    /// would pass the limit, and eviction would go on long after it had made room. No partition may be locked.
+    @inline(never)
+    mutating func indexWrittenKeys() {
+        // Indexing may find expired keys, which the current client has not written.
+        let client = writer.take()
+        defer { writer = client }
+        exchange(&unindexed, with: PartitionSet()).subtracting(reserved).forEach { index in
+            locking.acquire(index)
+            indexWrittenKeys(in: index)
+            locking.release(index)
+        }
+    }
+
+    private mutating func indexWrittenKeys(in index: Int) {
+        PartitionVisit(partition: partitions[index], context: context, bucketsMax: Self.walkBucketsMax)
+            .indexWrittenKeys(on: node)
+        partitions[index].pointee.closeEmptyDraft()
+        node.memory.report(partitions[index])
+        tellListeners()
+    }
+
     /// Frees memory until usage is under the limit. Returns true if nothing can be freed.
     public mutating func isOutOfMemory() -> Bool {
+        guard node.memory.limitBytes > 0 else { return false }
+        if !unindexed.isEmpty { indexWrittenKeys() }
         if node.memory.hasTier, keyspaces.scope == nil, spill(downTo: .writer) != .stuck { return false }
         guard node.memory.isOverLimit else { return false }
         if keyspaces.scope != nil { return node.memory.isFullForStrongKeys }
@@ -100,6 +134,7 @@ extension Executor {
         // At once, so that a client who misses the key finds it counted in INFO.
         publishCounts()
         commitOne(best.partition)
+        if unindexed.contains(best.partition) { indexWrittenKeys(in: best.partition) }
         return before - partitions[best.partition].pointee.usedBytes
     }
 }

@@ -38,6 +38,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     var expiredSearches = [ExpiredSearch(.young), ExpiredSearch(.all)]
     var evictions = EvictionChooser()
     var spiller = Spiller()
+    /// Under a memory limit: the partitions whose search indexes may lack writes of this executor.
+    var unindexed = PartitionSet()
     let scratch: ScratchClient
     /// Blocked clients that the current draft has served.
     public var served: [(waiter: Waiter, reply: [UInt8])] = []
@@ -189,14 +191,14 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     @inline(__always)
     private mutating func commit(_ index: Int, isGrouped: Bool, isLimited: Bool) {
         frames.commit(partitions[index], context, isGrouped: isGrouped)
-        if isLimited { node.memory.report(partitions[index]) }
+        if isLimited { reportMemory(of: index) }
     }
 
     @inline(__always)
     public mutating func commitOne(_ index: Int) {
         frames.commit(partitions[index], context, isGrouped: false)
         if context.pointee.drafts { context.pointee.endDraft() }
-        if node.memory.limitBytes > 0 { node.memory.report(partitions[index]) }
+        if node.memory.limitBytes > 0 { reportMemory(of: index) }
         tellListeners()
     }
 

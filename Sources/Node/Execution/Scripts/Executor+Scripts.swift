@@ -19,6 +19,7 @@ extension Executor {
         session: UnsafeMutablePointer<Session>
     ) -> Effect {
         // Nothing is evicted inside a script, so make room before it starts.
+        if !unindexed.isEmpty { indexWrittenKeys() }
         if keyspaces.scope == nil { spillIfPressed() }
         if command.pointee.flags.mayWrite, node.memory.isOverLimit, node.shutGate == nil { _ = isOutOfMemory() }
         let needed = runHolding(partitions(of: command, arguments), reply: reply, session: session) {
