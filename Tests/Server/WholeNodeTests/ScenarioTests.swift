@@ -25,7 +25,7 @@ import Testing
     func spilling() {
         let scenario = Scenario(
             layout: Layout(regions: [4], copies: 3, hasKeyspace: true, spills: true),
-            clients: [.linearizable, .sessions(.spread), .ledger, .quorum, .queue(.spread)],
+            clients: [.linearizable, .sessions(.spread), .ledger, .quorum, .queue(.spread), .search(.spread)],
             faults: [[.reweigh, .powerLoss], [.blackout]])
         for seed in Search.seeds(count: 1) { #expect(scenario.run(seed: seed).failure == nil, "A2_SEED=\(seed)") }
     }

@@ -7,7 +7,7 @@ import Testing
 
 struct Scenario: Sendable {
     enum Clients: Sendable {
-        case sessions(Service), queue(Service)
+        case sessions(Service), queue(Service), search(Service)
         /// The clients of `a2 bench chaos`.
         case ledger, quorum
         /// The clients of `a2 bench linearizable`.
@@ -70,6 +70,8 @@ extension Scenario {
         } else if layout.regions.reduce(0, +) > 2 || !faults.joined().contains(.replace) {
             clients.append(.conversions)
         }
+        // With spread data, a query of strong keys would need the homes too.
+        clients.append(.search(layout.hasKeyspace && layout.copies == nil ? pick([.local, .strong]) : service))
         // Only busy nodes send batches and use relays.
         if layout.copies == nil, layout.regions.count > 1, layout.regions[0] > 1 { thinkMilliseconds = 15 }
     }
@@ -102,6 +104,7 @@ extension SimulatedCluster {
         switch clients {
         case .sessions(let service): SessionWorkload(service, on: self)
         case .queue(let service): QueueWorkload(service, on: self)
+        case .search(let service): SearchWorkload(service, on: self)
         case .ledger: LedgerWorkload(on: self)
         case .quorum: QuorumWorkload(on: self)
         case .linearizable: LinearizableWorkload(on: self)
