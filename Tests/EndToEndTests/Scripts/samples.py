@@ -1,5 +1,7 @@
-"""Records and reads the samples of a format level: samples.py BINARY record | read. See Tests/Samples/README.md."""
-import json, pathlib, select, shutil, tarfile, threading
+"""Records and reads the samples of a format level: samples.py BINARY record | read. See Tests/Samples/README.md.
+
+With from_first_release, it upgrades a whole cluster with the same data, which A2_FIRST_BINARY has written."""
+import json, pathlib, re, select, shutil, tarfile, threading
 from nodes import *
 
 TESTS = pathlib.Path(__file__).resolve().parents[2]
@@ -27,6 +29,15 @@ READS = ["MGET K:string K:counter K:float K:float2 K:text K:bits K:expiring", "E
          "HMGET K:hash a b both n", "HEXPIRETIME K:hash FIELDS 2 a b", "SORT_RO K:set ALPHA", "ZRANGE K:zset 0 -1 WITHSCORES",
          "LRANGE K:list 0 -1", "ZRANGE K:geo 0 -1 WITHSCORES", "ZRANGE K:places 0 -1", "XRANGE K:stream - +", "XPENDING K:stream g",
          "TYPE K:contested", "SCARD K:large", "GET {a2}stock", "ACL USERS", "FCALL_RO answer 0", "A2.DIGEST PARTITIONS"]
+# Level 2 has added documents and indexes.
+DOCUMENT_ROUNDS = [
+    (['JSON.SET K:document $ {"n":1,"s":"a","list":[1.5,null,true],"o":{"x":1}}', "JSON.NUMINCRBY K:document $.n 2", "JSON.ARRAPPEND K:document $.list 4",
+      "JSON.SET K:whole $ [1]", "FT.CREATE index ON JSON PREFIX 1 K: SCHEMA $.n AS n NUMERIC $.s AS s TEXT", "FT.ALIASADD alias index"],
+     ['JSON.SET K:document $ {"n":1,"s":"a","list":[1.5,null,true],"o":{"x":1}}', 'JSON.STRAPPEND K:document $.s "b"', "JSON.SET K:whole $ [2]"]),
+    (["JSON.CLEAR K:document $.o", "JSON.ARRPOP K:document $.list 0", "JSON.NUMINCRBY K:document $.n 0.5", "DEL K:whole"],
+     ["JSON.SET K:document $.o.y 2", "JSON.SET K:document $.list[1] {}", "JSON.DEL K:document $.list[2]", "JSON.ARRAPPEND K:whole $ 3"]),
+]
+DOCUMENT_READS = ["JSON.GET K:document", "JSON.GET K:whole", "FT._LIST"]
 STRONG_READS = ["A2.GET strong:lock", "LRANGE strong:jobs 0 -1", "HGET strong:hash f"]
 
 
@@ -71,6 +82,49 @@ def whole_messages(data):
     return bytes(data[:at])
 
 
+def write_common_data(nodes):
+    """Returns a hash tag of a partition that the second node holds."""
+    first, second, third = nodes
+    held = lambda node: [digest is not None for digest in node.call("A2.DIGEST PARTITIONS")]
+    until(lambda: all(node.call("A2.READY") == b"OK" for node in nodes) and sum(held(second)) + sum(held(third)) == 257)
+    assert a2(f"cluster upgrade --yes --node :{first.port}").returncode == 0
+    tag = next(tag for tag in ("{%d}" % n for n in range(99)) if not held(third)[first.call("CLUSTER KEYSLOT " + tag) // 64])
+    until(lambda: first.call("QUOTASET {a2}stock 90 0") == b"OK")
+    perform(first, ["DECRBY {a2}stock 5", "ACL SETUSER shop on >pass ~* +get", "A2.KEYSPACE CREATE s PREFIX strong:", "SET strong:lock a",
+                    "RPUSH strong:jobs a b c", "MSET " + " ".join(f"key:{n} {n}" for n in range(100))])
+    first.call("FUNCTION LOAD", "#!lua name=l\nredis.register_function{function_name='answer', callback=function() return 42 end, flags={'no-writes'}}")
+    until(lambda: b"spare_nodes=1" in second.call("INFO strong"))
+    return tag
+
+
+def agree(first, second):
+    until(lambda: all(own in (None, other) for own, other in zip(second.call("A2.DIGEST PARTITIONS"), first.call("A2.DIGEST PARTITIONS"))))
+
+
+def set_links(first, second, state):
+    # Release 0.9 has another word.
+    state = "DOWN" if state == "BLOCK" and first.command[-1] != BINARY else state
+    perform(first, [f"A2.LINK 2 {state}"]), perform(second, [f"A2.LINK 1 {state}"])
+    until(lambda: all((b"a2_peers_up:1" in node.call("INFO a2")) == (state == "UP") for node in (first, second)))
+
+
+def write_conflicts(nodes, rounds, tag):
+    """Leaves the third node stopped, and the others apart. Returns the answers of the strong keyspace."""
+    first, second, third = nodes
+    # While a member is away, nothing settles.
+    stop(third)
+    set_links(first, second, "BLOCK")
+    perform(first, rounds[0][0], tag), perform(second, rounds[0][1], tag)
+    set_links(first, second, "UP"), agree(first, second)
+    perform(second, ["SAVE"])
+    until(lambda: second.call("LPOP strong:jobs") == b"a")
+    perform(second, ["HSET strong:hash f 1"])
+    strong = answers(second, STRONG_READS, tag)
+    set_links(first, second, "BLOCK")
+    perform(first, rounds[1][0], tag), perform(second, rounds[1][1], tag)
+    return strong
+
+
 def record():
     # The directory must not count as a copy later, or it would serve nothing before every member has answered.
     shims = [TESTS / f"EndToEndTests/Shims/{name}.c" for name in ("set_clock", "no_birth_time")]
@@ -83,37 +137,12 @@ def record():
         nodes.append(Node(f"{FLAGS} --region {region} --advertise {recorders[number - 1].address} {peers}", number))
         recorders[number - 1].port = nodes[-1].peer_port
         recorders[number - 1].start()
-    first, second, third = nodes
-    held = lambda node: [digest is not None for digest in node.call("A2.DIGEST PARTITIONS")]
-    until(lambda: all(node.call("A2.READY") == b"OK" for node in nodes) and sum(held(second)) + sum(held(third)) == 257)
+    first, second, _ = nodes
+    tag = write_common_data(nodes)
     level = dict(zip(*[iter(first.call("A2.FORMAT")[0])] * 2))[b"level-max"]
-    assert a2(f"cluster upgrade --yes --node :{first.port}").returncode == 0
-    tag = next(tag for tag in ("{%d}" % n for n in range(99)) if not held(third)[first.call("CLUSTER KEYSLOT " + tag) // 64])
-    until(lambda: first.call("QUOTASET {a2}stock 90 0") == b"OK")
-    perform(first, ["DECRBY {a2}stock 5", "ACL SETUSER shop on >pass ~* +get", "A2.KEYSPACE CREATE s PREFIX strong:", "SET strong:lock a",
-                    "RPUSH strong:jobs a b c", "MSET " + " ".join(f"key:{n} {n}" for n in range(100))])
-    first.call("FUNCTION LOAD", "#!lua name=l\nredis.register_function{function_name='answer', callback=function() return 42 end, flags={'no-writes'}}")
-    until(lambda: b"spare_nodes=1" in second.call("INFO strong"))
-    # While a member is away, nothing settles.
-    stop(third)
-
-    def agree():
-        until(lambda: all(own in (None, other) for own, other in zip(second.call("A2.DIGEST PARTITIONS"), first.call("A2.DIGEST PARTITIONS"))))
-
-    def set_links(state):
-        perform(first, [f"A2.LINK 2 {state}"]), perform(second, [f"A2.LINK 1 {state}"])
-        until(lambda: all((b"a2_peers_up:1" in node.call("INFO a2")) == (state == "UP") for node in (first, second)))
-
-    set_links("BLOCK")
-    perform(first, ROUNDS[0][0], tag), perform(second, ROUNDS[0][1], tag)
-    set_links("UP"), agree()
-    perform(second, ["SAVE"])
-    until(lambda: second.call("LPOP strong:jobs") == b"a")
-    perform(second, ["HSET strong:hash f 1"])
-    expected = {"tag": tag, "strong": answers(second, STRONG_READS, tag)}
-    set_links("BLOCK")
-    perform(first, ROUNDS[1][0], tag), perform(second, ROUNDS[1][1], tag)
-    expected["stored"] = answers(second, READS, tag)
+    rounds = [[older + newer for older, newer in zip(*pair)] for pair in zip(ROUNDS, DOCUMENT_ROUNDS)]
+    expected = {"tag": tag, "strong": write_conflicts(nodes, rounds, tag)}
+    expected["stored"] = answers(second, READS + DOCUMENT_READS, tag)
     stop(second)
     folder = TESTS / f"Samples/level-{level}"
     folder.mkdir(exist_ok=True)
@@ -121,8 +150,8 @@ def record():
         archive.add("data2", filter=lambda item: setattr(item, "uname", "") or setattr(item, "gname", "") or item)
     recorders[1].links.clear()
     second.start()
-    set_links("UP"), agree()
-    expected["merged"] = answers(second, READS, tag)
+    set_links(first, second, "UP"), agree(first, second)
+    expected["merged"] = answers(second, READS + DOCUMENT_READS, tag)
     perform(first, ["A2.SYNC 2"])
     until(lambda: b"a2_digest_rounds:0" not in first.call("INFO a2"))
     time.sleep(1)
@@ -171,6 +200,38 @@ def read():
         until(lambda: node.call("A2.KEYSPACE RECOVER s FORCE") == b"OK")
         expect(node, expected["strong"], expected["tag"])
         node.process.kill(), node.process.wait()
+
+
+def from_first_release():
+    older = [os.environ.pop("A2_FIRST_BINARY")]
+    nodes = Cluster(3, FLAGS, peers="all", make_node=lambda flags, number, port: Node(
+        f"{flags} --region {'eu' if number == 1 else 'us'}", number, port, command=older)).nodes
+    first, second, third = nodes
+    tag = write_common_data(nodes)
+    strong = write_conflicts(nodes, ROUNDS, tag)
+    stored = [answers(node, READS, tag) for node in (first, second)]
+    stop(first), stop(second)
+    # In a mixed cluster, each side keeps its own data and says why it has no link.
+    first.command = [BINARY]
+    first.start(), second.start()
+    first.logs("release 0.9 does not link with 0.10 or later, so upgrade all nodes; see a2 help upgrade")
+    # The status has the text of whichever side has refused last.
+    until(lambda: re.search("upgrade (all nodes|the older one)", a2(f"cluster status --node :{first.port}").stdout), pause_seconds=1)
+    for node, expected in zip(nodes, stored):
+        expect(node, expected, tag)
+    stop(second)
+    for node in second, third:
+        node.command = [BINARY]
+        node.start()
+    # Release 0.9 has merged the same writes for its sample.
+    merged = json.loads((TESTS / "Samples/level-1/expected.json").read_text())["merged"]
+    for node in nodes:
+        expect(node, merged | strong, tag)
+        assert [node.user("shop")(f"GET key:{n}") for n in range(100)] == [b"%d" % n for n in range(100)]
+        until(lambda: node.call("A2.READY") == b"OK")
+        assert info(node)["a2_format_level"] == "2" and node.call("INCR strong:new") == node.number
+    agree(first, second), agree(first, third)
+    assert first.call("JSON.SET new $ 1") == b"OK"
 
 
 run(globals())
