@@ -3,7 +3,7 @@
 
     Tests/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table deployed|cpu|memory|strong|spread|tier|search] [--only TEXT] [--rounds N]
 
-Needs a release build, redis-py, redis-benchmark, etcd and kvrocks in PATH, 8 GB of memory and an idle Linux machine. Takes about twelve
+Needs a release build, redis-py, redis-benchmark, etcd and kvrocks in PATH, 8 GB of memory and an idle Linux machine. Takes about twenty
 minutes on two cores.
 """
 import argparse, concurrent.futures, contextlib, ctypes, itertools, os, pathlib, random, re, select, socket, statistics
@@ -707,12 +707,12 @@ def drop_page_cache(server):
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def hot_latency(server):
-    """The p99 in milliseconds of one connection that reads keys in memory."""
+def hot_latency(server, load):
+    """The p99 in milliseconds of one connection that reads keys in memory until the load ends."""
     times = []
-    for number in range(5000):
+    while not load.done():
         start = time.perf_counter()
-        server.send(encode("GET", f"hot:{number % 10}"))
+        server.send(encode("GET", f"hot:{len(times) % 10}"))
         times.append(time.perf_counter() - start)
         time.sleep(0.001)
     return statistics.quantiles(times, n=100)[98] * 1000
@@ -729,8 +729,8 @@ def slow_disk_figures(scope):
     pathlib.Path(switch).touch()
     with concurrent.futures.ThreadPoolExecutor() as pool:
         reads = pool.submit(benchmark("GET", "key:__rand_int__", requests=15_000, keys=TIER_KEYS, pipeline=1), server)
-        latency = hot_latency(server)
-        assert reads.running()
+        latency = hot_latency(server, reads)
+        reads.result()
     return latency, server.info("a2_tier_blocking_loads")
 
 
