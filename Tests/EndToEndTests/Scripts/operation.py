@@ -214,7 +214,7 @@ def system_records():
 def package():
     os.symlink(PAGES, "man")
     assert a2("generate debian --out tree").returncode == 0 and a2("generate debian --out tree").returncode == 1
-    assert {page.name.removesuffix(".gz") for page in pathlib.Path("tree/usr/share/man").glob("*/*")} == set(os.listdir(PAGES))
+    assert {page.name.removesuffix(".gz") for page in pathlib.Path("tree/usr/share/man").glob("*/*")} == {page.name for page in PAGES.glob("*.[1-8]")}
     assert "missing/a2-undo.7" in a2("generate debian --out other --man-dir missing").stderr
     for line in "dpkg-deb --root-owner-group -Znone -b tree a2.deb", "dpkg-deb -x a2.deb root", "root/usr/bin/a2 serve --check-config --config root/etc/a2/a2.toml":
         subprocess.run(line.split(), check=True, stdout=subprocess.DEVNULL)

@@ -46,7 +46,7 @@ import Testing
         "Every tool that is here finds the files well-formed", .blocking,
         arguments: [
             "bash -n completions/a2.bash", "zsh -n completions/_a2", "fish -n completions/a2.fish",
-            "mandoc -T lint -W warning man/*",
+            "mandoc -T lint -W warning man/*.[1-8]",
         ])
     func lint(_ command: String) {
         let tool = command.prefix { $0 != " " }
@@ -57,7 +57,7 @@ import Testing
     @Test("Every page in man/ is listed as generated or as written by hand", .blocking)
     func listed() throws {
         let names = try #require(printed("ls '\(Self.root)/man'")).split(separator: "\n").map(String.init)
-        #expect(Set(names) == Set(ManualPages.generated + ManualPages.handwritten))
+        #expect(Set(names.filter { !$0.hasSuffix(".svg") }) == Set(ManualPages.generated + ManualPages.handwritten))
     }
 
     @Test("a2-commands(7) lists every command")
