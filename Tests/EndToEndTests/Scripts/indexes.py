@@ -80,6 +80,20 @@ def parts():
     assert isinstance(first.call("FT.SEARCH i *"), str)
 
 
+def followers():
+    """A follower's index, which a new owner continues to use, has the writes that change a single field."""
+    nodes = Cluster(3, "", peers="earlier").nodes
+    until(lambda: nodes[0].call("A2.KEYSPACE CREATE s PREFIX d:") == b"OK" or nodes[0].call("A2.KEYSPACE OF d:") == b"s")
+    until(lambda: all(b"spare_nodes=1" in node.call("INFO strong") for node in nodes))
+    assert nodes[0].call(CREATE) == b"OK"
+    for node in nodes:
+        assert node.call("A2.READ LOCAL") == b"OK"
+    for number, line in enumerate(["HSET d:1 g a n 0", "HSET d:1 n 1", "HINCRBY d:1 n 1"]):
+        assert isinstance(reply := nodes[0].call(line), int), reply
+        for node in nodes:
+            until(lambda: node.call("FT.SEARCH i", f"@n:[{number} {number}]", "NOCONTENT") == [1, b"d:1"])
+
+
 def recovery():
     """Undo and the restore of a snapshot bring back the definitions that a flush has removed."""
     node = Cluster(1, "--fsync always", peers="earlier").nodes[0]

@@ -325,6 +325,10 @@ struct FrameMerger {
         guard let record = PlainRecord(&reader), reader.isAtEnd,
             record.place.database < partition.pointee.databaseCount, rewrite(record)
         else { return replayInGeneralForm(records) }
+        // The follower of a strong keyspace has no listeners, but keeps its search indexes.
+        if !partition.pointee.indexes.isEmpty {
+            partition.pointee.indexes.noteWrite(record.place.database, record.place.key)
+        }
         partition.pointee.causal.noteReplayed(frame.stamp)
         partition.pointee.settleTouched(frame.stamp)
         return .applied
