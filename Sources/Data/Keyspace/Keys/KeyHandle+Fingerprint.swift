@@ -8,6 +8,14 @@ extension KeyHandle {
         partition.pointee.corrupt(database: database, key: name, &context.pointee)
     }
 
+    /// The same as `fingerprint`, without a read from the tier. Nil unless the key is cold.
+    public func coldFingerprint(key: (UInt64, UInt64)) -> UInt128? {
+        guard partition.pointee.coldBytes > 0, let store = partition.pointee.coldStore, store.fingerprintKey == key,
+            let entry = shownEntry, entry.isCold
+        else { return nil }
+        return Stub(entry).fingerprint
+    }
+
     /// Nil for a missing key.
     public func fingerprint(key: (UInt64, UInt64)) -> UInt128? {
         if let collection = peekCollection() {

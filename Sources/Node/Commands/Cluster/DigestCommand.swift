@@ -190,10 +190,11 @@ private final class DigestWalk: Walk {
     private func add(_ name: ByteView, _ visit: PartitionVisit) {
         guard let part = scope.part(of: name) else { return }
         let handle = visit.key(name, database: database)
-        if handle.peekCollection()?.count ?? 0 > 16 {
+        let stored = handle.coldFingerprint(key: clusterKey)
+        if stored == nil, handle.peekCollection()?.count ?? 0 > 16 {
             return large.append((KeyLine(database: database, key: name.array, fingerprint: 0), part, CellPosition()))
         }
-        guard let fingerprint = handle.fingerprint(key: clusterKey) else { return }
+        guard let fingerprint = stored ?? handle.fingerprint(key: clusterKey) else { return }
         parts[part].sum &+= fingerprint
         if tellsKeys {
             parts[part].lines.append(KeyLine(database: database, key: name.array, fingerprint: fingerprint))
