@@ -403,6 +403,13 @@ extension Cluster {
 
     private static let turnsAtRestMax = 200
 
+    private func busyMembersOfNextSecond() -> [(node: Int, turns: Int)] {
+        let before = members.map { slots[$0].node?.turns ?? 0 }
+        advance(to: now + 1000)
+        return zip(members, before).map { (node: Int(slots[$0].number), turns: (slots[$0].node?.turns ?? 0) - $1) }
+            .filter { $0.turns > Self.turnsAtRestMax }
+    }
+
     func checkRest() {
         note("all is quiet")
         let start = now
@@ -416,11 +423,9 @@ extension Cluster {
             slots[index].node?.stack.request(.sync(node: nil), moment(index))
             planTurn(index, in: 0)
         }
-        let turns = members.map { slots[$0].node?.turns ?? 0 }
-        advance(to: now + 1000)
-        for (position, index) in members.enumerated() {
-            let count = (slots[index].node?.turns ?? 0) - turns[position]
-            if count > Self.turnsAtRestMax { fail("node \(slots[index].number) does \(count) turns a second at rest") }
+        // Each message of the comparison takes a turn, so a large cluster is at rest only in the second after it.
+        if !busyMembersOfNextSecond().isEmpty {
+            for (node, count) in busyMembersOfNextSecond() { fail("node \(node) does \(count) turns a second at rest") }
         }
         check("after comparing")
         // The cuts may have come into a node's log once more.
