@@ -6,7 +6,8 @@ extension EndToEnd {
         @Test(
             "A node with a tier keeps every key",
             arguments: [
-                "restart_and_join", "strong_keys", "migration", "stalled_reads", "documents", "flipped_bit",
+                "restart_and_join", "strong_keys", "migration", "stalled_reads", "documents", "absent_member",
+                "flipped_bit",
                 "full_tier",
             ])
         func steps(name: String) throws { try runSteps(name, of: "tier.py") }

@@ -31,6 +31,10 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// The strong keyspaces that may have values to spill. Only their runners can do that.
     public let spillingKeyspaces = Atomic<Int>(0)
     private let ineligible = Atomic<Int>(0)
+    private let unsettled = Atomic<Int>(0)
+    /// Since when unsettled values have kept memory above `Spiller.Level.writer`; otherwise zero.
+    private let unsettledSinceMilliseconds = Atomic<Int64>(0)
+    private let isSettling = Atomic<Bool>(false)
 
     init(pages: PageSource) {
         self.pages = pages
@@ -68,7 +72,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// The caller holds the partition's lock.
     public func reportArena(_ partition: UnsafeMutablePointer<Partition>) {
         report(partition.pointee.arenaStatistics, of: partition)
-        if hasTier { ineligible.add(partition.pointee.takeUnreportedIneligibleBytes(), ordering: .relaxed) }
+        if hasTier { add(partition.pointee.takeUnreportedIneligible()) }
     }
 
     private func report(_ current: ArenaStatistics, of partition: UnsafeMutablePointer<Partition>) {
@@ -83,7 +87,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     public func withdraw(_ partition: UnsafeMutablePointer<Partition>) {
         report(partition)
         report(ArenaStatistics(), of: partition)
-        ineligible.add(partition.pointee.takeUnreportedIneligibleBytes(isEnding: true), ordering: .relaxed)
+        add(partition.pointee.takeUnreportedIneligible(isEnding: true))
         data.subtract(partition.pointee.usedBytes, ordering: .relaxed)
     }
 
@@ -148,6 +152,33 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// The memory that the last rounds of spilling could not have freed.
     public var ineligibleBytes: Int { ineligible.load(ordering: .relaxed) }
 
+    public var unsettledBytes: Int { unsettled.load(ordering: .relaxed) }
+
+    func add(_ change: IneligibleMemory) {
+        if change.bytes != 0 { ineligible.add(change.bytes, ordering: .relaxed) }
+        if change.unsettledBytes != 0 { unsettled.add(change.unsettledBytes, ordering: .relaxed) }
+    }
+
+    /// The tier has room, and much of the memory is in values that cannot move there until they settle.
+    public var isFullOfUnsettledValues: Bool {
+        hasTier && unsettledBytes > limitBytes / 16 && isAbove(.writer) && tier?.room != .full
+    }
+
+    /// Whether the writes of clients have to wait for those values. Peers must not, because their messages settle them.
+    public var awaitsSettling: Bool { isSettling.load(ordering: .relaxed) }
+
+    /// A longer wait means that a member is down.
+    private static let settlingMillisecondsMax: Int64 = 5000
+
+    private func reviewSettling(isStuck: Bool, nowMilliseconds: Int64) {
+        let former = unsettledSinceMilliseconds.load(ordering: .relaxed)
+        var since = former != 0 && isAbove(.writer) ? former : 0
+        if since == 0, isStuck, isFullOfUnsettledValues { since = nowMilliseconds }
+        if since != former { unsettledSinceMilliseconds.store(since, ordering: .relaxed) }
+        let waits = since != 0 && abs(nowMilliseconds - since) < Self.settlingMillisecondsMax
+        if waits != awaitsSettling { isSettling.store(waits, ordering: .relaxed) }
+    }
+
     public var canSpill: Bool { hasTier && !isSpillingStuck.load(ordering: .relaxed) }
 
     public func isAbove(_ level: Spiller.Level) -> Bool {
@@ -162,12 +193,13 @@ public struct MemoryBudget: ~Copyable, Sendable {
     public var awaitsTier: Bool { hasTier && isAbove(.writer) && tier?.room == .behind }
 
     /// Takes the outcome for the partitions of CRDT keys, and returns that for the whole node.
-    public func noteSpilling(_ outcome: Spiller.Outcome) -> Spiller.Outcome {
+    public func noteSpilling(_ outcome: Spiller.Outcome, nowMilliseconds: Int64) -> Spiller.Outcome {
         let isLeftToRunners =
             outcome == .stuck && spillingKeyspaces.load(ordering: .relaxed) > 0 && tier?.room != .full && !isOutOfBounds
-        let isStuck = outcome == .stuck && !isLeftToRunners
+        reviewSettling(isStuck: outcome == .stuck && !isLeftToRunners, nowMilliseconds: nowMilliseconds)
+        let isStuck = outcome == .stuck && !isLeftToRunners && !awaitsSettling
         if isSpillingStuck.load(ordering: .relaxed) != isStuck { isSpillingStuck.store(isStuck, ordering: .relaxed) }
-        return isLeftToRunners ? .relieved : outcome
+        return outcome == .stuck && !isStuck ? .relieved : outcome
     }
 
     // MARK: Settings

@@ -56,6 +56,7 @@ public struct Spiller {
             lend(nextIndex) { partition in
                 hasMore = sampler.step(in: partition, context.pointee)
                 node.memory.report(partition)
+                node.memory.add(partition.pointee.takeUnreportedIneligible())
             }
             exhaustedCount = hasMore ? 0 : exhaustedCount + 1
             if exhaustedCount >= partitionCount { return .stuck }

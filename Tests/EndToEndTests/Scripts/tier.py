@@ -136,6 +136,25 @@ def documents():
     assert figure(node, "blocking_loads") < 50
 
 
+def absent_member():
+    """Edited documents still spill. Incremented hashes cannot, and must not cost the keys that are in the tier."""
+    first, second = Cluster(2, TIER, peers="earlier").nodes
+    fill(first)
+    second.kill()
+    for index in range(2500):
+        assert first.call(f"JSON.SET doc:{index} $", b'["%s",0]' % value(index, 2000).hex().encode()) == b"OK"
+        assert first.call(f"JSON.SET doc:{index} $[1] 1") == b"OK"
+    first.stop()
+    first.start()
+    assert int(info(first)["used_memory"]) < 8 << 20
+    until(lambda: first.call("SET after value") == first.call("CONFIG SET maxmemory-policy allkeys-lru") == b"OK")
+    for index in range(1, KEY_COUNT, 2):
+        assert first.call(f"HINCRBY key:{index} n 1") == 1
+    until(lambda: "tier-unsettled" in str(first.call("A2.HEALTH")))
+    assert int(info(first)["evicted_keys"]) > 0
+    check(first, range(0, KEY_COUNT, 2))
+
+
 def flipped_bit():
     node = filled_node()
     assert node.call("WAITAOF 1 0 0")[0] == 1
@@ -243,6 +262,17 @@ def large():
     data.fill(first, every=5)
     data.report("a member's absence", first)
     data.check(first)
+
+
+def increments():
+    """Increments that outrun settling wait for it, and neither fail nor evict."""
+    nodes = Cluster(3, TIER + " --maxmemory-policy allkeys-lru", peers="earlier").nodes
+    fill(nodes[0], range(2 * KEY_COUNT), size=2000)
+    for index in range(1, 2 * KEY_COUNT, 2):
+        nodes[0].call.send(f"HINCRBY key:{index} n 1")
+    assert [nodes[0].call.read() for _ in range(KEY_COUNT)] == [1] * KEY_COUNT and nodes[0].call("WAIT 2 0") == 2
+    for node in nodes:
+        check(node, range(2 * KEY_COUNT), size=2000)
 
 
 def large_strong():

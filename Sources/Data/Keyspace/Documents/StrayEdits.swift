@@ -23,10 +23,6 @@ struct StrayEdits {
         if !dueMilliseconds.isEmpty { dueMilliseconds[Self.key(of: document)] = nil }
     }
 
-    func isScheduled(_ document: UnsafeMutablePointer<Collection>) -> Bool {
-        !dueMilliseconds.isEmpty && dueMilliseconds[Self.key(of: document)] != nil
-    }
-
     /// A search visits every cell, so a large document that is written all the time is searched less often.
     fileprivate mutating func schedule(_ document: UnsafeMutablePointer<Collection>, after milliseconds: Int64) {
         let key = Self.key(of: document)

@@ -42,6 +42,8 @@ public struct EvictionSampler {
     private let policy: EvictionPolicy
     public private(set) var best: EvictionCandidate?
     public private(set) var sampledCount = 0
+    /// While the tier has room, evicting a cold key frees only its stub.
+    public var sparesColdKeys = false
 
     public init(_ policy: EvictionPolicy) { self.policy = policy }
 
@@ -73,7 +75,7 @@ public struct EvictionSampler {
                         let entry = slot.entry
                         // Evicting a key that is already gone frees nothing.
                         if sampled >= sampledMax || entry.isGone { return }
-                        if entry.valueType.rules.limitsWrites { return }
+                        if entry.valueType.rules.limitsWrites || sparesColdKeys && entry.isCold { return }
                         if policy.considersVolatileOnly, !entry.hasDeadline { return }
                         sampled += 1
                         let score = score(

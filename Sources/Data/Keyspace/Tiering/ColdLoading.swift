@@ -186,6 +186,10 @@ extension UnsafeMutablePointer<Collection> {
     func keepBorrowed(_ partition: inout Partition) {
         partition.releaseRecord(of: Stub(pointee.owner))
         pointee.loan = .none
+        // A document keeps its stray edits while it is on disk.
+        if pointee.type.hasRootCell, !partition.isStandalone {
+            partition.collections.strayEdits.noteFrame(in: self, isOwn: false)
+        }
         guard let marks = marksCell?.entry else { return }
         let place = WaitingCounters.Place(
             hash: pointee.storage.marksHash, tick: marks.stamp.tick, database: UInt8(pointee.database),

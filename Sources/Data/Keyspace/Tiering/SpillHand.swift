@@ -10,11 +10,19 @@ struct SpillHand {
     /// Of the round under way.
     fileprivate var eligibleCount = 0
     fileprivate var eligibleBytes = 0
+    fileprivate var unsettledBytes = 0
     /// Set after a round that found nothing eligible, until a step finds something.
     fileprivate var rest: (untilMilliseconds: Int64, usedBytes: Int)?
-    /// The partition's memory that the last round could not have freed.
-    fileprivate(set) var ineligibleBytes = 0
-    var reportedIneligibleBytes = 0
+    /// Of the last round.
+    fileprivate var ineligible = IneligibleMemory()
+    fileprivate var reported = IneligibleMemory()
+}
+
+/// The memory that spilling cannot free.
+public struct IneligibleMemory {
+    public var bytes = 0
+    /// The part in collections that become eligible once every member has their latest writes.
+    public var unsettledBytes = 0
 }
 
 /// Chooses and spills keys in any number of partitions. It belongs to one thread.
@@ -31,6 +39,8 @@ public struct SpillSampler {
     private static var smoothing: Int { 16 }
     /// Keys also become eligible without growth, when their histories settle.
     private static var restMilliseconds: Int64 { 5000 }
+    /// Writers may be waiting for that.
+    private static var restWhileSettlingMilliseconds: Int64 { 500 }
 
     public init() {}
 
@@ -71,7 +81,9 @@ public struct SpillSampler {
             let next = partition.pointee.tables[database].visit(hand.position.hash) { slot in
                 if slot.isPassedOver { return }
                 if slot.entry.isCold { return slot.passOver() }
-                guard let bytes = rule.eligibleBytes(of: slot.entry, database: database, in: partition) else { return }
+                guard let bytes = rule.eligibleBytes(of: slot.entry, database: database, in: partition) else {
+                    return hand.unsettledBytes += rule.unsettledBytes(ofIneligible: slot.entry)
+                }
                 hand.eligibleCount += 1
                 hand.eligibleBytes += bytes
                 candidates.append((slot, database, access.coldness(slot.entry.access)))
@@ -81,8 +93,11 @@ public struct SpillSampler {
         }
         if hand.position.database == databaseCount {
             let usedBytes = partition.pointee.usedBytes
-            if hand.eligibleCount == 0 { hand.rest = (rule.nowMilliseconds + Self.restMilliseconds, usedBytes) }
-            hand.ineligibleBytes = max(usedBytes - hand.eligibleBytes, 0)
+            let isSettling = hand.unsettledBytes > usedBytes / 16
+            let restMilliseconds = isSettling ? Self.restWhileSettlingMilliseconds : Self.restMilliseconds
+            if hand.eligibleCount == 0 { hand.rest = (rule.nowMilliseconds + restMilliseconds, usedBytes) }
+            hand.ineligible.bytes = max(usedBytes - hand.eligibleBytes, 0)
+            hand.ineligible.unsettledBytes = exchange(&hand.unsettledBytes, with: 0)
             hand.position = TablePosition()
             hand.eligibleCount = 0
             hand.eligibleBytes = 0
@@ -113,15 +128,18 @@ private struct SpillRule {
             bytes + entry.keyLength + cellCount * Self.imageOverheadBytes <= recordBytesMax,
             entry.kind != .collection || entry.isClosed || isPlain(entry.collection)
         else { return nil }
-        // The stray edits of a cold document would never be removed.
-        if entry.valueType.hasRootCell, !entry.isClosed,
-            partition.pointee.collections.strayEdits.isScheduled(entry.collection)
-        {
-            return nil
-        }
         guard partition.pointee.collections.mayBeContested else { return bytes }
         let values = partition.pointee.values(database, entry.key, partition.pointee.hash(of: entry.key))
         return values.first { $0.address != entry.address } == nil ? bytes : nil
+    }
+
+    /// Zero if the value would have to stay after settling too.
+    func unsettledBytes(ofIneligible entry: Entry) -> Int {
+        guard entry.kind == .collection, !entry.isClosed, !entry.isGone,
+            entry.collection.pointee.storage.volatileCount == 0, let bytes = size(of: entry)?.bytes,
+            SpillSampler.valueBytes ~= bytes, !isPlain(entry.collection)
+        else { return 0 }
+        return bytes
     }
 
     private func size(of entry: Entry) -> (bytes: Int, cellCount: Int)? {
@@ -156,9 +174,11 @@ private struct SpillRule {
 
 extension Partition {
     /// The change in the memory that cannot be spilled since the last call, to be added to the node's total.
-    public mutating func takeUnreportedIneligibleBytes(isEnding: Bool = false) -> Int {
-        let bytes = isEnding ? 0 : min(cold.hand.ineligibleBytes, usedBytes)
-        return bytes - exchange(&cold.hand.reportedIneligibleBytes, with: bytes)
+    public mutating func takeUnreportedIneligible(isEnding: Bool = false) -> IneligibleMemory {
+        let bytes = isEnding ? 0 : min(cold.hand.ineligible.bytes, usedBytes)
+        let unsettledBytes = min(cold.hand.ineligible.unsettledBytes, bytes)
+        let former = exchange(&cold.hand.reported, with: IneligibleMemory(bytes: bytes, unsettledBytes: unsettledBytes))
+        return IneligibleMemory(bytes: bytes - former.bytes, unsettledBytes: unsettledBytes - former.unsettledBytes)
     }
 
     /// The entry must be eligible. It stays if the store has no room.

@@ -55,6 +55,17 @@ let resourceRules: [FindingRule] = [
             "its tier has \(String(humanBytes: tier.liveBytes)) of \(String(humanBytes: tier.liveBytesMax)) in use")
     },
     FindingRule(
+        code: "tier-unsettled", severity: .warning,
+        meaning:
+            "Memory is full of values that can move to the tier only once every member has their writes. The node rejects writes, or evicts.",
+        nextStep: "bring back or replace the member that is down or lags, or raise maxmemory"
+    ) { facts in
+        let bytes = String(humanBytes: facts.node.memory.unsettledBytes)
+        return .when(
+            facts.node.memory.isFullOfUnsettledValues && !facts.node.memory.awaitsSettling,
+            "\(bytes) of its values wait for another member before they can move to its tier")
+    },
+    FindingRule(
         code: "tier-blocking", severity: .warning,
         meaning:
             "Reads from the tier that nothing could start ahead have delayed other commands for a fifth of the time.",

@@ -30,6 +30,7 @@ public struct EvictionChooser {
         let policy = node.memory.evictionPolicy
         let samples = node.memory.evictionSamples
         var sampler = EvictionSampler(policy)
+        sampler.sparesColdKeys = node.memory.isFullOfUnsettledValues
         let start = context.pointee.random.below(Slots.partitionCount)
         for step in 0..<Slots.partitionCount {
             let index = (start + step * 97) & (Slots.partitionCount - 1)

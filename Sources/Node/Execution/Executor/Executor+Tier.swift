@@ -23,7 +23,7 @@ extension Executor {
             ? spiller.finish(on: node, downTo: level, partitionCount: count, context, lend: lend)
             : spiller.run(on: node, downTo: level, partitionCount: count, context, lend: lend)
         self.spiller = spiller
-        return node.memory.noteSpilling(outcome)
+        return node.memory.noteSpilling(outcome, nowMilliseconds: context.pointee.wallMilliseconds)
     }
 
     /// Call after adding data that no admission has seen, with no partition locked.

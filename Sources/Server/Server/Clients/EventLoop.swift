@@ -201,7 +201,7 @@ final class EventLoop {
         holdsWrites = until > steadyMilliseconds
         if holdsWrites { throttledUntilMilliseconds = until }
         guard let log = shared.log else { return }
-        if hasTier, node.memory.awaitsTier { holdsWrites = true }
+        if hasTier, node.memory.awaitsTier || node.memory.awaitsSettling { holdsWrites = true }
         syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed)
         if log.mustHold(node.backlog, nowMilliseconds: executor.context.pointee.nowMilliseconds) { holdsWrites = true }
     }

@@ -59,7 +59,7 @@ public enum HelmChart {
         Value("storage.className", empty, type("string"), meaning: "Empty for the default class."),
         Value(
             "storage.tierSize", empty, text("|[0-9]+[kmg]?b?"),
-            meaning: "Lets idle values move to a file of this size on the volume. See a2 help tier."),
+            meaning: "Of the tier, such as 20gb. The volume needs four times as much. See a2 help tier."),
         Value(
             "secretName", "a2", text(".+"),
             meaning: "A secret with the keys password and peers, the same in all regions."),
