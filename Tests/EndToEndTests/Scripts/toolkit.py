@@ -116,9 +116,12 @@ def strong_voters():
 
 
 def readme():
-    """Its session, sent at once as a paste is."""
-    text = (pathlib.Path(__file__).resolve().parents[3] / "README.md").read_text()
-    session = next(block for block in text.split("```") if "eu> " in block).strip().splitlines()
+    """The session in its picture, sent at once as a paste is."""
+    rows = {}
+    for word in ElementTree.parse(pathlib.Path(__file__).resolve().parents[3] / "man/console.svg").iterfind("{*}text"):
+        rows.setdefault(word.get("y"), []).append(word.text)
+    session = "\n".join(map(" ".join, rows.values())).partition("eu> :top")[0].splitlines()
+    assert len(session) > 5, session
     typed = [line[4:] for line in session if line.startswith("eu> ")]
     done = subprocess.run([BINARY, "demo"], input="\n".join([":set typed", *typed]), capture_output=True, text=True, timeout=100)
     assert done.stdout.splitlines() == [line for line in session if not line.startswith("eu> ")], done
