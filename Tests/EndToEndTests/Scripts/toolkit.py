@@ -1,5 +1,6 @@
 """The steps of GuideTests for `a2 cluster`, named connections and `a2 demo`: toolkit.py BINARY NAME."""
 import hashlib, http.client, json, pathlib, stat
+from xml.etree import ElementTree
 from machines import *
 
 
