@@ -3,7 +3,7 @@
 
     Tests/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table deployed|cpu|memory|strong|spread|tier|search] [--only TEXT] [--rounds N]
 
-Needs a release build, redis-py, redis-benchmark, etcd and kvrocks in PATH, 8 GB of memory and an idle Linux machine. Takes about twenty
+Needs a release build, redis-py, redis-benchmark, etcd and kvrocks in PATH, 8 GB of memory and an idle Linux machine. Takes about fifteen
 minutes on two cores.
 """
 import argparse, concurrent.futures, contextlib, ctypes, itertools, os, pathlib, random, re, select, socket, statistics
@@ -726,12 +726,13 @@ def slow_disk_figures(scope):
     del os.environ["LD_PRELOAD"]
     write_cold_values(TIER_KEYS, lambda number: number)(server)
     server.send(b"".join(encode("SET", f"hot:{number}", "x" * TIER_VALUE_BYTES) for number in range(10)))
+    earlier_loads = int(server.info("a2_tier_blocking_loads"))
     pathlib.Path(switch).touch()
     with concurrent.futures.ThreadPoolExecutor() as pool:
         reads = pool.submit(benchmark("GET", "key:__rand_int__", requests=15_000, keys=TIER_KEYS, pipeline=1), server)
         latency = hot_latency(server, reads)
         reads.result()
-    return latency, server.info("a2_tier_blocking_loads")
+    return latency, int(server.info("a2_tier_blocking_loads")) - earlier_loads
 
 
 def tier_table():
