@@ -78,11 +78,14 @@ final class NodeProcesses {
         } catch { throw BenchFailure(failed: error) }
     }
 
+    func logLines(of name: String) -> [Substring] {
+        String(decoding: (try? Files.read("\(path)/\(name).log")) ?? [], as: UTF8.self).split(separator: "\n")
+    }
+
     private func failure(of process: String, status: Int32, log name: String) -> BenchFailure {
-        let log = String(decoding: (try? Files.read("\(path)/\(name).log")) ?? [], as: UTF8.self)
-        return BenchFailure(
+        BenchFailure(
             description: "\(process) ended with status \(status). The end of its log:\n"
-                + log.split(separator: "\n").suffix(40).joined(separator: "\n"), exitStatus: 1)
+                + logLines(of: name).suffix(40).joined(separator: "\n"), exitStatus: 1)
     }
 }
 

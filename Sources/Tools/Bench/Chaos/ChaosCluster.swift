@@ -32,8 +32,8 @@ final class ChaosCluster {
 
     enum Change {
         case joining(Member)
-        /// The replica id under which it was asked to leave.
-        case leaving(Member, replica: String?)
+        /// How often it had rejoined when it was asked to leave.
+        case leaving(Member, rejoinCount: Int)
     }
 
     let layout: LocalCluster.Layout
@@ -282,8 +282,13 @@ final class ChaosCluster {
 
     func leave(_ member: Member) throws(BenchFailure) {
         precondition(change == nil, "two changes of membership at once")
-        change = .leaving(member, replica: try readInfo(of: member)["a2_replica"])
+        change = .leaving(member, rejoinCount: rejoinCount(of: member))
         try ask(member, [["A2.LEAVE"]])
+    }
+
+    /// The replica id does not show this, because a node can get its former one again.
+    private func rejoinCount(of member: Member) -> Int {
+        processes.logLines(of: "\(member.id)").count { $0.contains("it had left the cluster and rejoins") }
     }
 
     func finishChange() throws(BenchFailure) {
@@ -297,11 +302,11 @@ final class ChaosCluster {
         case nil: return nil
         case .joining(let member):
             if let problem = session(member).run("A2.READY").problem { return "node \(member.id) joins: \(problem)" }
-        case .leaving(let member, let replica):
-            // A node that was killed just after it had left rejoins under a new replica id when it is restarted.
+        case .leaving(let member, let formerCount):
+            // A node that was killed just after it had left rejoins when it is restarted.
             let info = try readInfo(of: member)
             if info["loading"] == "1" { return "node \(member.id) leaves, but is loading" }
-            if info["a2_replica"] != replica {
+            if rejoinCount(of: member) != formerCount {
                 change = nil
                 try leave(member)
                 return "node \(member.id) leaves, but has rejoined"
