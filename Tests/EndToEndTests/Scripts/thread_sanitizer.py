@@ -41,6 +41,21 @@ DISK_LOADS = [
 DISK_SESSION = ["BGSAVE", "CONFIG SET appendfsync no", "INCR counter:1", "CONFIG SET appendfsync everysec", "SET key:1 a",
                 "CONFIG SET appendfsync always", "INFO persistence", "MULTI", "INCR counter:1", "SET key:1 a", "EXEC",
                 "WAITAOF 1 0 1000"] * 20
+TIER_LOADS = [
+    "-n 8000 -c 20 -P 4 -r 5000 -d 4000 -t set,get",
+    "-n 8000 -c 20 -r 5000 APPEND key:__rand_int__ x",
+    "-n 3000 -c 8 -r 5000 MGET key:__rand_int__ key:__rand_int__",
+    "-n 2000 -c 4 -r 5000 DEL key:__rand_int__",
+]
+INDEX_LOADS = [
+    "-n 5000 -c 8 -r 2000 HSET hash:__rand_int__ text 'common word__rand_int__' number __rand_int__",
+    """-n 3000 -c 8 -r 2000 JSON.SET json:__rand_int__ $ '{"text":"common word__rand_int__"}'""",
+    "-n 2000 -c 4 -r 2000 PEXPIRE hash:__rand_int__ 100",
+    "-n 100 -c 4 FT.SEARCH hashes common SORTBY number",
+    "-n 50 -c 4 FT.AGGREGATE hashes * GROUPBY 1 @number REDUCE COUNT 0",
+]
+INDEX_SESSION = ["FT.CREATE documents ON JSON SCHEMA $.text AS text TEXT", "FT.SEARCH documents word*", "FT.INFO documents",
+                 "FT.ALTER documents SCHEMA ADD $.tag TAG", "FT.SEARCH documents common", "FT.DROPINDEX documents"] * 15
 
 pool = concurrent.futures.ThreadPoolExecutor(32)
 
@@ -49,8 +64,8 @@ def run_scenario(script, name):
     subprocess.run([sys.executable, "-B", os.path.join(SCRIPTS, script), BINARY, name], check=True)
 
 
-def start(flags):
-    node = Node(f"--threads 4 {flags}", is_plain=True)
+def start(flags, number=1):
+    node = Node(f"--threads 4 {flags}", number, is_plain=True)
     until(lambda: node.call("PING") == b"PONG")
     return node
 
@@ -104,6 +119,22 @@ def on_disk():
         finish(node)
 
 
+def on_tier():
+    """Spilling, loading and cleaning, beside snapshots that read the cold values."""
+    node = start("--tier-dir tier --tier-size 64mb --maxmemory 8mb", number=2)
+    run_together(node, TIER_LOADS, [["SAVE", "INFO tier", "A2.DIGEST"] * 10])
+    assert int(info(node, "tier")["a2_tier_keys"]) > 0
+    finish(node)
+
+
+def with_indexes():
+    """Queries run in slices while other loops change the documents and the definitions."""
+    node = start("--ephemeral")
+    assert node.call("FT.CREATE hashes SCHEMA text TEXT number NUMERIC SORTABLE") == b"OK"
+    run_together(node, INDEX_LOADS, [INDEX_SESSION])
+    finish(node)
+
+
 def in_clusters():
     """Peers, voting and runners under faults, then gRPC calls that wait for a quorum."""
     done = a2("bench linearizable --local 3x1 --duration 40s", seconds=None)
@@ -135,10 +166,13 @@ def races():
     os.environ["TSAN_OPTIONS"] = f"log_path={os.getcwd()}/race exitcode=66 halt_on_error=0 report_thread_leaks=0"
     try:
         in_memory()
+        on_tier()
         on_disk()
+        with_indexes()
         merging()
         in_clusters()
         spread()
+        run_scenario("migration.py", "sessions")
         run_scenario("fleet.py", "missed_rotations")
         run_scenario("backups.py", "directory")
     finally:
