@@ -2,7 +2,7 @@
 import os, random, statistics, subprocess, threading, time
 
 from moving import Move, Redis, start_under_sentinel
-from nodes import Client, free_port, run, seeds, until
+from nodes import SHIMS, Client, free_port, run, seeds, until, write
 
 PATIENT = "--strong-timeout 35000"
 
@@ -148,6 +148,18 @@ def lost_keys():
     without_clients(source)
     assert "has evicted keys" in move("--back --force", status=1)
     expect(client("DBSIZE"), 51)
+
+
+def definitions():
+    """Search indexes and functions, which move apart from the keys."""
+    subprocess.run(["gcc", "-shared", "-fPIC", "-o", "search.so", f"{SHIMS}/search_module.c"], check=True)
+    source = Redis(f"loadmodule {os.path.abspath('search.so')}")
+    move = Move(source.address, 1, PATIENT)
+    client, old = move.nodes[0].call, Client(source.port, db=2)
+    old("SET k 1")
+    move()
+    move("--yes")
+    assert b"i" in client("FT._LIST")
 
 
 def redis_cluster():

@@ -96,7 +96,9 @@ struct SourceIndexes {
     init(_ source: LiveRedis) throws {
         targetDatabase = source.databases.target(of: 0)
         guard targetDatabase != nil else { return }
-        let connection = source.connections[0]
+        // Reading keys has left the other connection in any database, and Valkey has indexes in each.
+        let connection = try NodeAccess.connect(source.connections[0].endpoint, tool: "migrate")
+        _ = try connection.call("SELECT", "0")
         guard let names = try connection.call("FT._LIST").elements, !names.isEmpty else { return }
         definitions = try names.compactMap(\.bytes).compactMap { try Self.definition(of: $0, at: connection) }
     }
@@ -115,7 +117,11 @@ struct SourceIndexes {
 
     /// Creates those that the cluster lacks, and adds the fields that the source has added. It reports other differences.
     func copy(to cluster: Connection, _ tool: Tool) throws {
-        for definition in definitions where targetDatabase == 0 && definition.objection == nil {
+        guard targetDatabase == 0 else { return }
+        _ = try cluster.ask("SELECT", "0")
+        // A new `KeyFetcher` expects the database of the endpoint.
+        defer { _ = try? cluster.call("SELECT", "\(cluster.endpoint.database)") }
+        for definition in definitions where definition.objection == nil {
             let name = definition.name.text
             var command = [Array("FT.CREATE".utf8), definition.name] + definition.words
             if let present = try Self.definition(of: definition.name, at: cluster) {
