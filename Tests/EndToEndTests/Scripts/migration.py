@@ -158,6 +158,7 @@ def definitions():
     client, old = move.nodes[0].call, Client(source.port, db=2)
     old("SET k 1")
     move()
+    expect(old("_FT._CREATEIFNX i"), b"OK")
     move("--yes")
     assert b"i" in client("FT._LIST")
 

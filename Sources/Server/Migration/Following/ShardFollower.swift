@@ -217,6 +217,8 @@ final class ShardFollower {
         let target = run.order.databases.target(of: database)
         // The tool copies the definitions of search indexes. A dropped index's documents arrive as deletions.
         if arguments[0].slice(0, min(arguments[0].count, 3)).equalsIgnoringCase("ft.") { return nil }
+        // Redis 8 sends these commands under their internal names.
+        if arguments[0].slice(0, min(arguments[0].count, 4)).equalsIgnoringCase("_ft.") { return nil }
         guard let found = CommandTable.shared.find(arguments[0]) else {
             return target == nil || Self.changesNoValue(arguments) ? nil : "a2 does not have this command"
         }

@@ -65,6 +65,8 @@ public struct SourceCheck {
     private static func hasCommand(_ name: String) -> Bool {
         let words = name.split(separator: "|").map(String.init)
         guard let first = words.first, !operatingCommands.contains(first) else { return true }
+        // Only the search module itself calls these.
+        if first.lowercased().hasPrefix("_ft.") { return true }
         // The row of SWAPDB exists only to refuse it.
         guard first != "swapdb", let row = first.withBytes(CommandTable.shared.find) else { return false }
         return words.count < 2 || !row.pointee.isContainer || words[1].withBytes(row.pointee.subcommand) != nil
