@@ -156,10 +156,10 @@ def definitions():
     source = Redis(f"loadmodule {os.path.abspath('search.so')}")
     move = Move(source.address, 1, PATIENT)
     client, old = move.nodes[0].call, Client(source.port, db=2)
-    old("SET k 1")
+    old("SET k 1"), client("FT.CREATE extra SCHEMA n NUMERIC")
     move()
     expect(old("_FT._CREATEIFNX i"), b"OK")
-    move("--yes")
+    assert "only the cluster has the search index extra" in move("--yes")
     assert b"i" in client("FT._LIST")
 
 

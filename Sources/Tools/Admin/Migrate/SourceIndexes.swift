@@ -138,5 +138,10 @@ struct SourceIndexes {
             }
             tool.print("defined the search index \(name)")
         }
+        // The source may have dropped it, or the operator may have prepared it here.
+        let names: [[UInt8]] = try cluster.call("FT._LIST").elements?.compactMap(\.bytes) ?? []
+        for name in names where !definitions.contains(where: { $0.name == name }) {
+            tool.warn("only the cluster has the search index \(name.text): use FT.DROPINDEX if it is obsolete")
+        }
     }
 }
