@@ -161,6 +161,14 @@ def definitions():
     expect(old("_FT._CREATEIFNX i"), b"OK")
     assert "only the cluster has the search index extra" in move("--yes")
     assert b"i" in client("FT._LIST")
+    without_clients(source)
+    log, hold = (write(f"redis{source.port}/{name}", "") for name in ("definitions", "hold"))
+    tool = move.begin("--back")
+    until(lambda: os.path.getsize(log))
+    for line in "FT.CREATE late SCHEMA n NUMERIC", "FT.ALIASADD other late", "FT.DROPINDEX i":
+        expect(client(line), b"OK")
+    os.remove(hold), tool.communicate()
+    assert (sent := set(open(log).read().splitlines())) >= {"FT.CREATE late", "FT.ALIASADD other", "FT.DROPINDEX i"}, sent
 
 
 def redis_cluster():

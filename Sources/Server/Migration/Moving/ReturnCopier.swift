@@ -24,6 +24,7 @@ final class ReturnCopier {
     /// Each primary's count of evicted keys, since it was emptied.
     private var evictionCounts: [Int64?] = []
     private var sentLibraries: [[UInt8]] = []
+    private var sentIndexCommands: [[[UInt8]]] = []
     private var unflushedBytes = 0
     private var keyCount = 0
 
@@ -75,13 +76,23 @@ final class ReturnCopier {
         }
     }
 
-    /// The flush has dropped the source's search indexes. A refusal only warns, because the source may lack search.
+    /// Brings the source's search indexes up to date; the flush has dropped its own. A refusal only warns, because the
+    /// source may lack search.
     private func defineIndexes() throws {
         let commands = host.node.cluster.indexes.contents.commands
-        guard !commands.isEmpty, databases.contains(DerivedIndex.database) else { return }
+        guard commands != sentIndexCommands, databases.contains(DerivedIndex.database) else { return }
+        var removals: [[[UInt8]]] = []
+        for command in sentIndexCommands.reversed() where !commands.contains(command) {
+            let verb = command[0].elementsEqual("FT.CREATE".utf8) ? "FT.DROPINDEX" : "FT.ALIASDEL"
+            removals.append([Array(verb.utf8), command[1]])
+        }
+        sentIndexCommands = commands
         encoder.commands.select(DerivedIndex.database)
         queue(for: connections[...])
         try flush()
+        for connection in connections {
+            for command in removals { _ = try connection.call(command, timeoutMilliseconds: Self.replyMilliseconds) }
+        }
         for connection in connections {
             for command in commands {
                 let reply = try connection.call(command, timeoutMilliseconds: Self.replyMilliseconds)
@@ -110,6 +121,7 @@ final class ReturnCopier {
 
     /// Returns when the source has every write that this node had applied, or a keyspace had confirmed, at the call.
     func copyChanges() throws {
+        try defineIndexes()
         encoder.noteDueKeys(at: SystemClock.wallMilliseconds)
         for partition in 0..<Slots.partitionCount {
             for key in feed.changedKeys(in: partition) { try send(key) }
