@@ -157,10 +157,13 @@ def definitions():
     move = Move(source.address, 1, PATIENT)
     client, old = move.nodes[0].call, Client(source.port, db=2)
     old("SET k 1"), client("FT.CREATE extra SCHEMA n NUMERIC")
+    for name in "kept", "deleted":
+        old("FUNCTION LOAD", f"#!lua name={name}\nredis.register_function('{name}', function() return 1 end)")
     move()
     expect(old("_FT._CREATEIFNX i"), b"OK")
     assert "only the cluster has the search index extra" in move("--yes")
     assert b"i" in client("FT._LIST")
+    expect(client("FUNCTION DELETE deleted"), b"OK")
     without_clients(source)
     log, hold = (write(f"redis{source.port}/{name}", "") for name in ("definitions", "hold"))
     tool = move.begin("--back")
@@ -169,6 +172,7 @@ def definitions():
         expect(client(line), b"OK")
     os.remove(hold), tool.communicate()
     assert (sent := set(open(log).read().splitlines())) >= {"FT.CREATE late", "FT.ALIASADD other", "FT.DROPINDEX i"}, sent
+    expect([library[1] for library in Client(source.port)("FUNCTION LIST")], [b"kept"])
 
 
 def redis_cluster():

@@ -23,7 +23,8 @@ final class ReturnCopier {
     private let strongKeys: StrongKeyReader
     /// Each primary's count of evicted keys, since it was emptied.
     private var evictionCounts: [Int64?] = []
-    private var sentLibraries: [[UInt8]] = []
+    /// Nil while the source has its own.
+    private var sentLibraries: [[UInt8]]?
     private var sentIndexCommands: [[[UInt8]]] = []
     private var unflushedBytes = 0
     private var keyCount = 0
@@ -127,7 +128,16 @@ final class ReturnCopier {
             for key in feed.changedKeys(in: partition) { try send(key) }
         }
         let libraries = client.visit(StoredCode.partition, encoder.libraries)
-        for text in libraries where !sentLibraries.contains(text) {
+        // With single databases, the source's other applications have libraries there too.
+        if encoder.commands.databases.isWhole, sentLibraries != libraries {
+            try flush()
+            // A server without functions refuses this.
+            for connection in connections {
+                _ = try connection.call("FUNCTION", "FLUSH", timeoutMilliseconds: Self.replyMilliseconds)
+            }
+            sentLibraries = []
+        }
+        for text in libraries where sentLibraries?.contains(text) != true {
             encoder.commands.append("FUNCTION", Array("LOAD".utf8), Array("REPLACE".utf8), text)
         }
         sentLibraries = libraries
