@@ -117,6 +117,9 @@ def second_source():
     expect([each("INCR n") for each in (first, stays, old, moved)], [101, 201, 1, 2])
     for words in ["FLUSHALL"], ["MOVE n 1"], ["EVAL", "redis.call('SELECT', 1) redis.call('DEL', 'n')", 0]:
         assert "While a database moves" in first(*words) and "While a database moves" in moved(*words)
+    for script in "redis.call('MOVE', 'n', 1)", "redis.pcall( 'copy', 'n', 'm', 'db', 1)":
+        assert "While a database moves" in str(moved("EVAL", script, 0)), script
+    expect(moved("EVAL", "return redis.call('COPY', 'move', 'other')", 0), 0)
     listener = Client(move.nodes[0].port)
     listener("PSUBSCRIBE __keyevent@1__:[de]*"), moved("SET cart 1 PX 50")
     expect([listener.read()[2] for _ in range(2)], [b"__keyevent@1__:expire", b"__keyevent@1__:expired"])

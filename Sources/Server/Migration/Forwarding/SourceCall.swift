@@ -96,10 +96,24 @@ struct SourceCall {
         scriptArguments.contains { argument in
             let hash = argument.withView { ScriptHash(digits: $0) }
             let text = batch.scripts.first { $0.hash == hash }?.text ?? argument
-            return text.split { $0 == UInt8(ascii: "'") || $0 == UInt8(ascii: "\"") }.contains {
-                $0.count <= 8 && ["select", "flushall", "swapdb"].contains(Array($0).text.lowercased())
-            }
+            return Self.leavesDatabase(script: text)
         }
+    }
+
+    private static func leavesDatabase(script: [UInt8]) -> Bool {
+        let parts: [ArraySlice<UInt8>] = script.split { $0 == UInt8(ascii: "'") || $0 == UInt8(ascii: "\"") }
+        var copies = false
+        for (index, part) in parts.enumerated() where index > 0 && part.count <= 8 {
+            let word = Array(part).text.lowercased()
+            if ["select", "flushall", "swapdb"].contains(word) || copies && word == "db" { return true }
+            // These words are common in data, so they count only as the first argument of a call.
+            guard word == "move" || word == "copy" else { continue }
+            let code: [UInt8] = Array(parts[index - 1]).filter { $0 > UInt8(ascii: " ") }
+            guard code.suffix(5).elementsEqual("call(".utf8) else { continue }
+            if word == "move" { return true }
+            copies = true
+        }
+        return false
     }
 
     /// Takes one reply from each of its shards.
