@@ -21,6 +21,9 @@ extension EndToEnd {
         @Test("A client that tracks by prefix keeps hearing of all writes when the data becomes spread")
         func becomingSpread() throws { try runSteps("becoming_spread", of: "forwarding.py") }
 
+        @Test("The rest of a pipeline runs on the CRDT keys once its keyspace has released them")
+        func releaseDuringPipeline() throws { try runSteps("release_during_pipeline", of: "forwarding.py") }
+
         @Test("With cluster-enabled, the nodes' answers to SCAN, KEYS and DBSIZE add up")
         func ownSlots() throws { try runSteps("own_slots", of: "forwarding.py") }
     }

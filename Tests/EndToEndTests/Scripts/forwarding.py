@@ -430,6 +430,20 @@ def becoming_spread():
     until(lambda: invalidation() == [key.encode()])
 
 
+def release_during_pipeline():
+    """The keys of a pipeline leave their keyspace after its first replies."""
+    node = Node()
+    assert node.call("A2.KEYSPACE CREATE v PREFIX v:") == b"OK"
+    size = node.call("SETRANGE v:large 4200000 x")
+    client = Client(node.port)
+    client.wire.send_packed_command([b"GET v:large\r\n" * 16 + b"INCR v:count\r\n"])
+    assert len(client.read()) == size
+    assert node.call("A2.KEYSPACE RELEASE v") == b"OK"
+    for _ in range(15):
+        assert len(client.read()) == size
+    assert client.read() == 1
+
+
 def replay(node, requests, is_pipelined):
     assert node.call("FLUSHALL") == b"OK" and node.call("SCRIPT FLUSH") == b"OK"
     with socket.create_connection(("127.0.0.1", node.port), timeout=40) as wire, wire.makefile("rb") as stream:

@@ -121,7 +121,8 @@ public final class HomeDestination: RemoteDestination {
             client.aimWait(batch, writtenHere: writtenHere)
         }
         if let since = batch.refusedSinceMilliseconds, now - since >= RouteTable.patienceMilliseconds { giveUp(batch) }
-        var index = 0
+        // Another destination may have answered the earlier pieces.
+        var index = batch.firstPending ?? batch.pieces.count
         var isPending = false
         while index < batch.pieces.count, serves(batch.pieces[index].target) {
             if batch.pieces[index].state == .pending {
