@@ -7,8 +7,9 @@ from machines import *
 def tokens():
     (eu,), us, thief = cluster("eu"), machine("us"), machine("thief")
     eu("a2 console CONFIG SET slowlog-log-slower-than 0")
-    with open(eu.files + "/a2.toml", "a") as file:
-        file.write('[source]\nreplicaof = "127.0.0.1 1"\n')
+    file = pathlib.Path(eu.files, "a2.toml")
+    with_tier = file.read_text().replace("[memory]\n", '[memory]\ntier-dir = "tier"\ntier-size = "8mb"\n')
+    file.write_text(with_tier + '[source]\nreplicaof = "127.0.0.1 1"\n')
     stale, command = eu("a2 cluster add us -q"), eu("a2 cluster add us -q")
     secret, fingerprint = command.split()[-1].split(".")
     assert "no such invitation" in thief(stale, 4)
@@ -24,7 +25,7 @@ def tokens():
     assert "no such invitation" in thief(command, 4)
     assert "exists already" in us(command, 1) and "member already" in us("a2 cluster add eu", 1)
     settings = open(us.files + "/a2.toml").read()
-    assert "replicaof" not in settings and "window-bytes" in settings
+    assert "replicaof" not in settings and "tier-size" not in settings and "window-bytes" in settings
     assert "gets no password" in thief("a2 cluster init --region x --masterauth secret", 2)
     for name in "password", "peer-secret", "peer.key", "issuer.pem", "node.key":
         assert stat.S_IMODE(os.stat(f"{us.files}/{name}").st_mode) == 0o600, name

@@ -68,8 +68,8 @@ extension JoinBundle {
 }
 
 extension OptionRow {
-    /// Whether a joiner copies the option from the inviting node. Addresses and paths belong to one machine, and a
-    /// second node that followed the same Redis would apply its writes twice.
+    /// Whether a joiner copies the option from the inviting node. Addresses, paths and the tier belong to one machine,
+    /// and a second node that followed the same Redis would apply its writes twice.
     var isClusterWide: Bool {
         if [.cluster, .stabilityTimeout, .repairInterval, .peerBufferBytes, .peerAdmission, .clusterEnabled].contains(
             option)
@@ -77,6 +77,7 @@ extension OptionRow {
             return true
         }
         if section == "placement" { return option != .zone && option != .weight }
+        if option == .tierSize { return false }
         return ["security", "memory", "persistence", "server", "monitoring", "logging"].contains(section)
             && kind != .path && option != .auditFile && !isSecret
             && !isCommandLineOnly
