@@ -261,7 +261,7 @@ def report():
     for folder in "1-node-1/", "2-node-2/":
         assert "serving" in files[folder + "log.txt"] and " us EVAL " in files[folder + "slowlog.txt"]
         assert "fsync" in files[folder + "settings.txt"] and "a2_healthy" in files[folder + "metrics.txt"]
-        assert len(json.loads(files[folder + "peers.json"])) == 2
+        assert len(json.loads(files[folder + "peers.json"])) == 2 and "a2_tier_enabled" in files[folder + "info.txt"]
     for secret in secrets + open("certificates/localhost.key").read().splitlines():
         assert not (leaks := [name for name, text in files.items() if secret.lower() in text.lower()]), (secret, leaks)
 

@@ -15,7 +15,7 @@ public enum ReportMain {
         "report": "A2.REPORT", "peers": "A2.PEERS", "history": "A2.HISTORY", "keyspaces": "A2.KEYSPACE LIST",
         "placement": "A2.PLACEMENT", "metrics": "A2.METRICS",
         "info":
-            "INFO server clients memory persistence stats replication a2 quotas strong placement cpu commandstats latencystats keyspace",
+            "INFO server clients memory persistence stats replication a2 quotas strong placement tier cpu commandstats latencystats keyspace",
     ]
     private static let timeoutMilliseconds = 10_000
 
