@@ -43,8 +43,8 @@ final class NodeChannel {
     private static let pauseMilliseconds = 100
     /// The effect of these commands on a connection must not reach the next caller.
     private static let statefulCommands: Set = [
-        "A2.READ", "AUTH", "CLIENT", "HELLO", "MONITOR", "PSUBSCRIBE", "QUIT", "READONLY", "RESET", "SELECT",
-        "SSUBSCRIBE", "SUBSCRIBE", "WATCH",
+        "A2.CONSISTENCY", "A2.READ", "AUTH", "CLIENT", "HELLO", "MONITOR", "PSUBSCRIBE", "QUIT", "READONLY", "RESET",
+        "SELECT", "SSUBSCRIBE", "SUBSCRIBE", "WATCH",
     ]
 
     init(_ nodes: NodeList, isDedicated: Bool, isPoolClosed: @escaping () -> Bool) {

@@ -39,6 +39,10 @@ import Testing
         #expect(replies[3] == .error("ERR value is not an integer or out of range"))
         try await database.command("MULTI")
         #expect(try await database.command("GET", "n").integer == 200)
+        let single = try connect(server.port) { $0.connectionsMax = 1 }
+        let consistency = try await single.command("A2.CONSISTENCY")
+        try await single.command("A2.CONSISTENCY", "QUORUM")
+        #expect(try await single.command("A2.CONSISTENCY") == consistency)
         let outcome = try await database.withConnection { own in
             try await own.command("WATCH", "n")
             try await database.command("INCR", "n")
