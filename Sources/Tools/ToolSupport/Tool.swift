@@ -47,10 +47,12 @@ public struct Tool {
     }
 
     /// The first row has the titles.
-    public func print(table rows: [[String]]) {
+    public func print(table rows: [[String]], margin: String = "") {
         let widths = (rows.first ?? []).indices.map { column in rows.map { $0[column].count }.max() ?? 0 }
         for row in rows {
-            print((zip(row, widths.dropLast()).map { $0.padded(to: $1) } + row.suffix(1)).joined(separator: "  "))
+            var line = zip(row, widths).map { $0.padded(to: $1) }.joined(separator: "  ")
+            while line.last == " " { line.removeLast() }
+            print(margin + line)
         }
     }
 

@@ -44,7 +44,7 @@ enum ClusterStatusVerb {
         let heading =
             ["NAME", "ID", "REGION", "ADDRESS", "STATE", "PEERS", "LAG", "KEYS", "CLIENTS"]
             + (survey.first.isSpread ? ["PARTITIONS", "ZONE"] : [])
-        for line in PeersVerb.aligned([heading] + rows) { tool.print(line) }
+        tool.print(table: [heading] + rows)
         tool.print("")
         if health.isHealthy { tool.print("Cluster '\(survey.clusterName)' is healthy.") }
         for finding in health.findings { tool.print(finding.paragraph) }

@@ -80,9 +80,7 @@ enum UpgradeVerb {
                     "\($0.levelMax)",
                 ]
             }
-            for line in PeersVerb.aligned([["NAME", "ID", "RELEASE", "WRITES", "READS UP TO"]] + cells) {
-                tool.print(line)
-            }
+            tool.print(table: [["NAME", "ID", "RELEASE", "WRITES", "READS UP TO"]] + cells)
             return tool.print("\n" + verdict)
         }
         let members = rows.map { row -> JSONValue in

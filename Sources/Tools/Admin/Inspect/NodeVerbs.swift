@@ -103,18 +103,9 @@ enum PeersVerb {
             if peers.isEmpty { continue }
             var table = [columns]
             for peer in peers { table.append(columns.map { peer[$0].map { ReplyText.short($0) } ?? "-" }) }
-            for row in aligned(table) { tool.print("    " + row) }
+            tool.print(table: table, margin: "    ")
         }
         return ExitStatus.success
-    }
-
-    static func aligned(_ table: [[String]]) -> [String] {
-        let widths = (table.first ?? []).indices.map { column in table.map { $0[column].count }.max() ?? 0 }
-        return table.map { row in
-            var line = zip(row, widths).map { $0.padded(to: $1) }.joined(separator: "  ")
-            while line.last == " " { line.removeLast() }
-            return line
-        }
     }
 }
 
