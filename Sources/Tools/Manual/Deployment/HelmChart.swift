@@ -58,8 +58,8 @@ public enum HelmChart {
         Value("storage.size", "10Gi", text(".+"), meaning: "Of each node's volume."),
         Value("storage.className", empty, type("string"), meaning: "Empty for the default class."),
         Value(
-            "storage.tierSize", empty, text("|[0-9]+[kmg]?b?"),
-            meaning: "Of the tier, such as 20gb. The volume needs four times as much. See a2 help tier."),
+            "storage.tierSize", empty, text("|[0-9]+([kmgt]?b?|[KMGT]i?)"),
+            meaning: "Of the tier, such as 20Gi. The volume needs four times as much. See a2 help tier."),
         Value(
             "secretName", "a2", text(".+"),
             meaning: "A secret with the keys password and peers, the same in all regions."),
@@ -112,6 +112,22 @@ public enum HelmChart {
         return value.standard
     }
 
+    /// Checks what the schema cannot, and defines `$tierBytes`. A size with an unknown unit counts as 0.
+    private static let preamble = """
+        {{- if gt (add .Values.firstNodeID .Values.size) 256 }}{{ fail "node ids end at 255" }}{{ end }}
+        {{- define "a2.bytes" }}
+        {{- $units := dict "" 1 "b" 1 "k" 1e3 "m" 1e6 "g" 1e9 "t" 1e12 }}
+        {{- $units = merge $units (dict "kb" 1024 "mb" 1048576 "gb" 1073741824 "tb" 1099511627776) }}
+        {{- $number := regexFind "^[0-9.]*" . }}
+        {{- trimPrefix $number . | lower | replace "i" "b" | get $units | mulf $number | int64 }}
+        {{- end }}
+        {{- $tierBytes := include "a2.bytes" (.Values.storage.tierSize | default "") | int64 }}
+        {{- $volumeBytes := include "a2.bytes" .Values.storage.size | int64 }}
+        {{- if and $volumeBytes (gt (mul 4 $tierBytes) $volumeBytes) }}
+        {{- fail "storage.size must be at least four times storage.tierSize; see a2 help tier" }}
+        {{- end }}
+        """
+
     public static var files: [(path: String, text: String)] {
         let chart = """
             apiVersion: v2
@@ -122,10 +138,9 @@ public enum HelmChart {
             kubeVersion: ">=1.28.0-0"
 
             """
-        let check = #"{{- if gt (add .Values.firstNodeID .Values.size) 256 }}{{ fail "node ids end at 255" }}{{ end }}"#
         return [
             ("Chart.yaml", chart), ("values.yaml", valuesText), ("values.schema.json", schema.indentedText),
-            ("templates/a2.yaml", check + "\n" + KubernetesObjects(form: .template).text),
+            ("templates/a2.yaml", preamble + "\n" + KubernetesObjects(form: .template).text),
         ]
     }
 

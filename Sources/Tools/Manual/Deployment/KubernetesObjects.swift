@@ -188,7 +188,7 @@ struct KubernetesObjects {
     private var tier: String {
         """
                     - {name: A2_TIER_DIR, value: /data/tier}
-                    - {name: A2_TIER_SIZE, value: \(value("storage.tierSize"))}
+                    - {name: A2_TIER_SIZE, value: "{{ $tierBytes }}"}
         """
     }
 
