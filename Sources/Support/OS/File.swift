@@ -144,6 +144,11 @@ extension Files {
         try write(contents, to: file, named: path)
     }
 
+    public static func isPipe(_ path: String) -> Bool {
+        var facts = stat()
+        return stat(path, &facts) == 0 && facts.st_mode & S_IFMT == S_IFIFO
+    }
+
     /// Runs `body` with a locked descriptor that appends to a file which only its owner can read. Does nothing on
     /// failure.
     /// Another process may rename a new file to the path between opening and locking, and then that file is locked.

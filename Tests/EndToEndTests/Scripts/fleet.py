@@ -164,7 +164,17 @@ def rotations_under_load():
     assert connect(us, current[0]).get("intruder") is None
 
 
+def audit_to_pipe():
+    os.mkfifo("pipe")
+    node = Node(f"--ephemeral --audit-file {os.path.abspath('pipe')}", number=9)
+    until(lambda: node.call("FLUSHALL") == b"OK")
+    with open("pipe") as pipe:
+        assert "FLUSHALL" in pipe.readline()
+    node.kill()
+
+
 def settings_and_audit():
+    audit_to_pipe()
     first, second = Cluster(2, "--timeout 500 --log-segment-bytes 1mb", peers="earlier").nodes
     config = lambda line, status=0: tool(f"cluster config {line} --node :{first.port}", status)
     timeout = lambda node: node.call("CONFIG GET timeout")[1]

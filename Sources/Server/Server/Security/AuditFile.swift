@@ -39,7 +39,8 @@ final class AuditFile: Sendable {
     }
 
     private static func lastEntries(of path: String) -> [AuditEntry] {
-        guard let contents = try? SystemDisk().contents(of: path) else { return [] }
+        // Opening a named pipe would wait for a writer.
+        guard !Files.isPipe(path), let contents = try? SystemDisk().contents(of: path) else { return [] }
         let tail = withExtendedLifetime(contents) { $0.view.dropFirst(max($0.view.count - rereadBytes, 0)).array }
         return tail.split(separator: 0x0A).compactMap { AuditEntry(line: String(decoding: $0, as: UTF8.self)) }
     }
