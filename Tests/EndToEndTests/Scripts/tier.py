@@ -117,6 +117,12 @@ def stalled_reads():
     os.remove("still")
     assert waiting.read() == [value(index) for index in range(0, 400, 2)]
     assert figure(node, "blocking_loads") == 0
+    # A write waits for its quorum while the next command of its pipeline waits for the tier.
+    assert waiting("A2.CONSISTENCY QUORUM") == b"OK"
+    indices = range(400, 800, 2)
+    commands = [("SET", "small", "other"), ("MGET", *(f"key:{index}" for index in indices))]
+    waiting.wire.send_packed_command(waiting.wire.pack_commands(commands))
+    assert waiting.read() == b"OK" and waiting.read() == [value(index) for index in indices]
 
 
 def documents():

@@ -196,7 +196,10 @@ final class QuorumClient {
 
     private func awaitCopies() {
         guard keepReplies() else { return connection.pointee.abort() }
-        assert(!connection.pointee.isSuspended, "a client waits for its writes and for something else")
+        // The tier reads the values of the next command meanwhile.
+        assert(
+            !connection.pointee.isSuspended || connection.pointee.coldReads.wanted != nil,
+            "a client waits for its writes and for something else")
         stage = .replicating
         mark = nil
         connection.pointee.unwantedReplies = nil
