@@ -170,9 +170,9 @@ final class EventLoop {
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
             if upkeep.isBehind { upkeep.runSlice(&executor, mayEvict: takesWrites) }
             ringForListeners()
-            if isStopping, connections.count == 0, blocked.count == 0, blocked.unreached.isEmpty, isRemoteIdle {
-                return announceEndOfForwarding()
-            }
+            guard isStopping else { continue }
+            announceEndOfForwarding()
+            if connections.count == 0, blocked.count == 0, blocked.unreached.isEmpty, isRemoteIdle { return }
         }
     }
 

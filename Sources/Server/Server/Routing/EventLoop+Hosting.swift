@@ -163,10 +163,10 @@ extension EventLoop {
         }
     }
 
-    /// Otherwise a write that is on its way when the process exits gets UNCERTAIN.
+    /// Otherwise a write that is on its way when the process exits gets UNCERTAIN. This does not wait for the
+    /// loop's own clients, because one that reads no replies outlasts the drain.
     func announceEndOfForwarding() {
-        hosted.announceStop()
-        sendForwardedMessages()
+        if hosted.announceStop() { sendForwardedMessages() }
     }
 
     /// Call after `run`. An origin whose link closed now would change its homes before they have this node's last

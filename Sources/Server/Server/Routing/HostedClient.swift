@@ -125,9 +125,11 @@ final class HostedClients {
         return lost
     }
 
-    func announceStop() {
-        precondition(clients.isEmpty, "a request may still run")
+    /// Does so once, when no request of another node can run any more. Returns whether that was now.
+    func announceStop() -> Bool {
+        guard !hasStopped, !clients.values.contains(where: { $0.isRemote }) else { return false }
         hasStopped = true
         messages += links.map { ($0, ForwardedMessage(id: 0, .stopped)) }
+        return true
     }
 }
