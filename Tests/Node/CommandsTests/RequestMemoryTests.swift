@@ -95,6 +95,19 @@ import Testing
         #expect(harness("SETRANGE", "new", "999999", "x") == ":1000000")
     }
 
+    @Test("One row of a query stops growing at the bound, even if a later step would drop it")
+    func queryRow() {
+        let harness = node(.maxmemory)
+        #expect(harness("FT.CREATE", "i", "PREFIX", "1", "d", "SCHEMA", "n", "NUMERIC") == "+OK")
+        #expect(harness("HSET", "d", "n", "1", "f", Self.large + Self.large) == ":2")
+        let loads: [String] = ["LOAD", "300"] + Self.repeated(["f", "AS", "x"], 100)
+        let copies: [String] = ["LOAD", "1", "f"] + Self.repeated(["APPLY", "@f", "AS", "x"], 100)
+        for steps in [loads, copies] {
+            let command: [String] = ["FT.AGGREGATE", "i", "*"] + steps + ["FILTER", "0"]
+            #expect(harness(command).hasPrefix("-OOM"))
+        }
+    }
+
     @Test("A long key name costs no memory per element, but the time to hash it is bounded")
     func longKeyName() {
         let harness = node(.maxmemory)

@@ -49,7 +49,9 @@ public final class QueryRun {
     {
         let documents = slice.documents
         if documents.isEmpty { return slice.end }
-        if source == nil { source = RowSource(plan.layout, Matcher(slice.part, plan.query), scores) }
+        if source == nil {
+            source = RowSource(plan.layout, Matcher(slice.part, plan.query), scores, bytesMax: pipeline.bytesMax)
+        }
         guard let source, case let matches = source.matcher.matches(in: slice.part, among: documents), !matches.isEmpty
         else { return slice.end }
         var contenders: [Int] = []
@@ -115,17 +117,26 @@ private final class RowSource {
     private let layout: RowLayout
     let matcher: Matcher
     private let scores: Scores?
+    private let bytesMax: Int
 
-    init(_ layout: RowLayout, _ matcher: Matcher, _ scores: Scores?) {
+    init(_ layout: RowLayout, _ matcher: Matcher, _ scores: Scores?, bytesMax: Int) {
         self.layout = layout
         self.matcher = matcher
         self.scores = scores
+        self.bytesMax = bytesMax
     }
 
     func row(of document: Int, _ loader: some DocumentLoader) throws(SearchError) -> Row {
         var row = Row(key: matcher.part.withKey(of: document, \.array), values: [])
         row.values.reserveCapacity(layout.origins.count)
-        for origin in layout.origins { row.values.append(try value(origin, of: document, loader)) }
+        // A query can name one large field thousands of times.
+        var bytes = 0
+        for origin in layout.origins {
+            let loaded = try value(origin, of: document, loader)
+            bytes += loaded?.footprintBytes ?? 0
+            if bytes > bytesMax { throw .tooLarge }
+            row.values.append(loaded)
+        }
         if layout.loadsAllFields { row.fields = try row.key.withView(loader.allFields(of:)) }
         return row
     }

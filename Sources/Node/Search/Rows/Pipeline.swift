@@ -23,7 +23,7 @@ struct Pipeline {
     /// The stages before this one have passed on all their rows.
     private var emptiedStageCount = 0
     private var heldBytes = 0
-    private let bytesMax: Int
+    let bytesMax: Int
 
     init(_ steps: [Step], bytesMax: Int) {
         self.bytesMax = bytesMax
@@ -45,10 +45,15 @@ struct Pipeline {
 
     mutating func add(_ row: Row, toStage first: Int = 0) throws(SearchError) {
         var row = row
+        var computedBytes = 0
         for index in first..<stages.count {
             counts[index] += 1
             switch stages[index] {
-            case .apply(let expression, let slot): row.values[slot] = try expression.value(in: row)
+            case .apply(let expression, let slot):
+                let computed = try expression.value(in: row)
+                computedBytes += computed.footprintBytes
+                if computedBytes > bytesMax { throw .tooLarge }
+                row.values[slot] = computed
             case .filter(let expression): if try !expression.value(in: row).isTrue { return }
             case .page(let page): if !page.contains(counts[index] - 1) { return }
             case .group(let grouper):
