@@ -50,6 +50,7 @@ import Testing
         _ = harness("MSET", "a", "1", "b", "1")
         harness.node[gate: .disk] = WriteGate("MISCONF disk")
         #expect(harness("SET", "a", "2") == "-MISCONF disk")
+        #expect(harness("DELETE", "absent") == ":0")
         #expect(harness("DEL", "a") == ":1" && harness("FLUSHALL") == "+OK" && harness("DBSIZE") == ":0")
         harness.node[gate: .following] = WriteGate("READONLY")
         #expect(harness("DEL", "a") == "-READONLY")

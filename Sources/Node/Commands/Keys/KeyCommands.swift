@@ -20,7 +20,8 @@ let keyCommands: [Command] = [
         conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
-        name: "DELETE", arity: -2, flags: [.write], spread: .split(.sum, step: 1), keys: [KeySpec(1, -1, "RM DELETE")],
+        name: "DELETE", arity: -2, flags: [.write, .freesDisk, .ignoresValues], spread: .split(.sum, step: 1),
+        keys: [KeySpec(1, -1, "RM DELETE")],
         arguments: "key [key ...]",
         summary: "Works exactly like DEL, for the clients of a2db.", since: "0.10.0", group: "generic",
         complexity:
