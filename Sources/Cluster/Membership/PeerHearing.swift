@@ -8,13 +8,11 @@ public struct RoundTrip: Equatable, Sendable {
     private static let millisecondsMax: Int64 = 60_000
 
     private var smoothed: Double?
-    private var variation = 0.0
 
     public init() {}
 
     /// 0 where it was never measured.
     public var milliseconds: Int64 { Int64((smoothed ?? 0).rounded()) }
-    public var variationMilliseconds: Int64 { Int64(variation.rounded()) }
     public var isMeasured: Bool { smoothed != nil }
 
     public mutating func measured(milliseconds: Int64) {
@@ -22,10 +20,8 @@ public struct RoundTrip: Equatable, Sendable {
         let sample = Double(milliseconds)
         guard let present = smoothed else {
             smoothed = sample
-            variation = sample / 2
             return
         }
-        variation += ((sample - present).magnitude - variation) / 4
         smoothed = present + (sample - present) / 8
     }
 }

@@ -384,12 +384,9 @@ private struct DetectorCluster {
         #expect(detector.roundTrip(with: replica(2))?.isMeasured == false)
         detector.measured(roundTripMilliseconds: 80, with: replica(2))
         #expect(detector.roundTrip(with: replica(2))?.milliseconds == 80)
-        #expect(detector.roundTrip(with: replica(2))?.variationMilliseconds == 40)
         detector.measured(roundTripMilliseconds: 160, with: replica(2))
         #expect(detector.roundTrip(with: replica(2))?.milliseconds == 90)
-        #expect(detector.roundTrip(with: replica(2))?.variationMilliseconds == 50)
         for _ in 0..<100 { detector.measured(roundTripMilliseconds: 20, with: replica(2)) }
         #expect(detector.roundTrip(with: replica(2))?.milliseconds == 20)
-        #expect(detector.roundTrip(with: replica(2))?.variationMilliseconds == 0)
     }
 }

@@ -18,13 +18,13 @@ struct RegionRelay {
 
     // MARK: The origin
 
-    private func isCandidate(_ link: PeerLink, _ now: Moment) -> Bool {
+    private func isCandidate(_ link: PeerLink) -> Bool {
         link.isRemote && network.pace.isBusy && !network.pace.isAwaited && link.helper == nil
             && !link.sending.filter.isActive && link.sending.fromLog == nil
     }
 
     private func isTarget(_ link: PeerLink, of relay: PeerLink, at place: StreamPlace, _ now: Moment) -> Bool {
-        link !== relay && isCandidate(link, now) && link.streamPlace == place && !link.sending.hasWaiters
+        link !== relay && isCandidate(link) && link.streamPlace == place && !link.sending.hasWaiters
             && link.stream.isEmpty && link.peer?.region == relay.peer?.region
             && link.relayOutbox.directUntilMilliseconds <= now.monotonicMilliseconds
             && (link.relayOutbox.unacknowledged.isEmpty || link.relayOutbox.relay == relay.number)
@@ -36,13 +36,13 @@ struct RegionRelay {
         guard !link.relayOutbox.unacknowledged.isEmpty, let relay = network.link(link.relayOutbox.relay) else {
             return false
         }
-        return relay.isEstablished && relay.relayOutbox.unacknowledged.isEmpty && isCandidate(relay, now)
+        return relay.isEstablished && relay.relayOutbox.unacknowledged.isEmpty && isCandidate(relay)
             && isTarget(link, of: relay, at: relay.streamPlace, now)
     }
 
     /// Call before sending frames that have taken the link from `place` to its present one.
     func share(_ frames: ByteView, count: UInt64, from place: StreamPlace, through relay: PeerLink, _ now: Moment) {
-        guard isCandidate(relay, now) else { return }
+        guard isCandidate(relay) else { return }
         var shared: RelayedFrames?
         for link in network.links where link.isUpstream && isTarget(link, of: relay, at: place, now) {
             guard link.isEstablished, let target = link.peerReplica else { continue }

@@ -77,7 +77,7 @@ extension PeerThread where Machine: ~Copyable {
         failDial(socket, dial)
     }
 
-    private func failDial(_ socket: PeerSocket, _ dial: PeerSocket.Dial) {
+    func failDial(_ socket: PeerSocket, _ dial: PeerSocket.Dial) {
         sockets[socket.link] = nil
         socket.closeDescriptor()
         if case .link(let target) = dial.purpose { machine.dialFailed(target: target, reason: dial.failure, now) }
@@ -137,8 +137,6 @@ extension PeerThread where Machine: ~Copyable {
         socket.tls = nil
         dial(address, for: .tunnel(Tunnel(between: nodes, from: socket)))
     }
-
-    func giveUpDialling(_ socket: PeerSocket, _ dial: PeerSocket.Dial) { failDial(socket, dial) }
 
     private func open(_ socket: PeerSocket) {
         Socket.setNoDelay(socket.descriptor)

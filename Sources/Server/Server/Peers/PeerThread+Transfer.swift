@@ -139,7 +139,7 @@ extension PeerThread where Machine: ~Copyable {
         if let until = deafUntilMilliseconds, until <= time { listenAgain() }
         for socket in orderedSockets {
             switch socket.state {
-            case .dialling(let dial): if dial.untilMilliseconds <= time { giveUpDialling(socket, dial) }
+            case .dialling(let dial): if dial.untilMilliseconds <= time { failDial(socket, dial) }
             case .open: continue
             case .closing(let until, let reason): if until <= time { finish(socket, reason) }
             case .lingering(let until): if until <= time { forget(socket) }
