@@ -1,4 +1,4 @@
-/// The failure detector. It is used for reporting and dialling only, and has no influence on causal stability.
+/// The failure detector. It guides reports, tunnels and substitutes, and has no influence on causal stability.
 ///
 /// The detector follows SWIM, over the existing links: every node hears every other several times a second, so no ping
 /// target has to be chosen. A heartbeat reports first-hand how long ago its sender heard each other node; a peer that

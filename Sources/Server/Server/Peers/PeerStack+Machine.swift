@@ -1,4 +1,4 @@
-/// Connects the peer thread to the core's network and protocols.
+/// Connects the peer thread to the network and its protocols.
 import A2Base
 import A2Commands
 import A2Execution
