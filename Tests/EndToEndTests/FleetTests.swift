@@ -5,7 +5,7 @@ extension EndToEnd {
     @Suite struct Fleet {
         @Test(
             "One command reaches every node",
-            arguments: ["revocation", "missed_rotations", "settings_and_audit", "remote_undo"])
+            arguments: ["revocation", "revoked_member", "missed_rotations", "settings_and_audit", "remote_undo"])
         func steps(name: String) throws { try runSteps(name, of: "fleet.py") }
 
         @Test("A backup restores a moment, and a damaged one writes nothing")

@@ -91,6 +91,20 @@ def revocation():
         assert secret.encode() not in kept
 
 
+def revoked_member():
+    """A revocation also closes the direct links of a node whose id stays a member."""
+    flags = f"--peer-secret-file {write('secret', os.urandom(16).hex())} --peer-key-file key{{number}}"
+    first, second = Cluster(2, flags + " --strong-timeout 1000", peers="earlier").nodes
+    until(lambda: first.call("A2.KEYSPACE CREATE bank PREFIX bank: VOTERS 1") == b"OK" or "bank" in str(first.call("A2.KEYSPACE LIST")))
+    until(lambda: first.call("SET bank:1 private") == b"OK" and second.call("GET bank:1") == b"private")
+    until(lambda: all(node.call("CONFIG SET peer-admission invitation") == b"OK" for node in (second, first)))
+    entries = lambda: os.path.exists("key1.known") and [line for line in open("key1.known") if "node-2" in line]
+    until(entries)
+    assert first.call("A2.RECORDS SET " + entries()[0].replace("key:", "revoked:")) == b"OK"
+    first.logs("was revoked")
+    until(lambda: second.call("GET bank:1") != b"private")
+
+
 def missed_rotations():
     """A node that was away for two rotations accepts the same secrets as the others."""
     eu, us = cluster("eu", "us")

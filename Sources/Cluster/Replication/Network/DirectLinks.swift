@@ -27,6 +27,8 @@ public struct DirectPeers: Equatable, Sendable {
     public var delayMilliseconds: [UInt8: Int] = [:]
     /// By node, the member through which this node dials it.
     public var helpers: [UInt8: UInt8] = [:]
+    /// The numbers of the links whose key or secret is no longer accepted.
+    public var revokedLinks: Set<Int> = []
 
     public init() {}
 
@@ -78,6 +80,8 @@ struct DirectLinks {
     private var dials = [[Dial]](repeating: [], count: 256)
     /// By link.
     private(set) var dialled: [Int: Target] = [:]
+    /// By link, for those that were handed over.
+    var credentials: [Int: LinkCredentials] = [:]
     private var announced: (tableVersion: UInt64, node: UInt8, isStaying: Bool)?
 
     /// For each node. All loops of all members dial a restarted node, which limits its unauthenticated connections.
@@ -91,7 +95,9 @@ struct DirectLinks {
         switch notice {
         case .wanted(let purpose): if !wanted.contains(purpose) { wanted.append(purpose) }
         case .holdsVotes(let holds): holdsVotes = holds
-        case .closed(let link): if let target = dialled.removeValue(forKey: link) { retry(target, &random, now) }
+        case .closed(let link):
+            credentials[link] = nil
+            if let target = dialled.removeValue(forKey: link) { retry(target, &random, now) }
         }
     }
 
@@ -178,6 +184,9 @@ extension PeerNetwork {
             peers.delayMilliseconds[node] = policies.delayMilliseconds(node)
         }
         peers.helpers = tunnels.helpers
+        for (link, credentials) in directLinks.credentials where settings.trust.verdict(on: credentials) != .admitted {
+            peers.revokedLinks.insert(link)
+        }
         return peers
     }
 
@@ -218,6 +227,7 @@ extension PeerNetwork {
         var seal: LinkSeal?
         if case .open(let opened) = link.sealed?.state { seal = opened }
         detach(link)
+        directLinks.credentials[link.number] = link.sealed?.credentials
         let end = LinkEnd(node: greeting.sender, link: link.number)
         let opened = OpenedDirectLink(
             end: end, purpose: target.purpose, isDialler: dialled != nil, helper: link.helper ?? greeting.helper,

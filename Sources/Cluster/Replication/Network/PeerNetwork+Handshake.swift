@@ -62,6 +62,7 @@ extension PeerNetwork {
 
     func adopt(_ trust: LinkTrust) {
         settings.trust = trust
+        directLinks.notePolicyChange()
         for link in links where link.isEstablished && !isAdmitted(link) { close(link) }
     }
 

@@ -184,7 +184,7 @@ final class DirectLinkTable {
 
     /// A link on a former path is broken, or would depend on its helper for no reason.
     private func isAllowed(_ link: DirectLink) -> Bool {
-        peers.allows(link.end.node, helper: link.helper)
+        peers.allows(link.end.node, helper: link.helper) && !peers.revokedLinks.contains(link.end.link)
             && (!link.isDialler || link.helper == peers.helpers[link.end.node])
     }
 
