@@ -232,7 +232,7 @@ public final class KeyspaceDestination: RemoteDestination {
                 giveUp(slots[slot].pieces, of: batch, in: id, mayHaveWritten: sent?.mayWrite == true)
                 guard let sent, batch.blockingCommand != nil else { break }
                 occupy(slots[slot], for: client)
-                occupy(slots[slot], for: RemoteClient(orphanOf: batch, at: self), at: slot)
+                occupy(slots[slot], for: RemoteClient(orphanOf: batch, number: slot, at: self), at: slot)
                 tracker.keepCancelling(sent, now: now)
             }
             report(.roundEnded, of: client)

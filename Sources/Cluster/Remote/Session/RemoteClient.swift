@@ -41,9 +41,10 @@ public final class RemoteClient {
     }
 
     /// Takes the place of a client that no longer awaits the reply to its blocking command, so that an element which
-    /// is still popped for it is pushed back.
-    public init(orphanOf batch: RemoteBatch, at destination: RemoteDestination) {
-        id = 0
+    /// is still popped for it is pushed back. `number` distinguishes it from the loop's other orphans, because its batch
+    /// may pass to a destination that knows clients by their ids.
+    public init(orphanOf batch: RemoteBatch, number: Int, at destination: RemoteDestination) {
+        id = UInt64(Int.max - number)
         self.batch = RemoteBatch(undoing: batch)
         stage = .inRound(destination)
     }
