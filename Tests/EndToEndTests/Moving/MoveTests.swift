@@ -19,7 +19,10 @@ extension EndToEnd {
 
         @Test(
             "Clients work through the cluster before and after a switch",
-            arguments: ["sessions", "users", "second_source", "lost_keys", "definitions", "redis_cluster", "sentinel"])
+            arguments: [
+                "sessions", "users", "second_source", "other_databases", "lost_keys", "definitions", "redis_cluster",
+                "sentinel",
+            ])
         func forwarding(name: String) throws { try runSteps(name, of: "migration.py") }
 
         @Test("import-rdb --follow copies on several threads, and resumes with its password after a crash")

@@ -2,7 +2,7 @@
 import os, random, statistics, subprocess, threading, time
 
 from moving import Move, Redis, start_under_sentinel
-from nodes import SHIMS, Client, free_port, run, seeds, until, write
+from nodes import SHIMS, Client, free_port, info, run, seeds, until, write
 
 PATIENT = "--strong-timeout 35000"
 
@@ -117,6 +117,7 @@ def second_source():
     expect([each("INCR n") for each in (first, stays, old, moved)], [101, 201, 1, 2])
     for words in ["FLUSHALL"], ["MOVE n 1"], ["EVAL", "redis.call('SELECT', 1) redis.call('DEL', 'n')", 0]:
         assert "While a database moves" in first(*words) and "While a database moves" in moved(*words)
+    assert "While a database moves" in moved("MOVE n 20")
     for script in "redis.call('MOVE', 'n', 1)", "redis.pcall( 'copy', 'n', 'm', 'db', 1)":
         assert "While a database moves" in str(moved("EVAL", script, 0)), script
     expect(moved("EVAL", "return redis.call('COPY', 'move', 'other')", 0), 0)
@@ -133,6 +134,19 @@ def second_source():
     expect([each("INCR n") for each in (first, stays, moved)], [102, 202, 4])
     expect(Client(source.port, db=3)("MGET n s:n"), [b"4", b"1"])
     move("--cancel --force")
+
+
+def other_databases():
+    """The follower stops at the first command that links a moved database with another."""
+    for number, line in enumerate(["MOVE k 20", "COPY k k DB 20"]):
+        source = Redis("databases 32")
+        move = Move(source.address, 1, PATIENT, "--watch 0 --db 20:1", prefix=f"data{number}-")
+        move()
+        node, stays = move.nodes[0], Client(source.port)
+        stays("MSET j 1 k 1"), stays("MOVE j 21"), stays(line)
+        until(lambda: info(node)["a2_source_failure"])
+        assert '"{}" "{}"'.format(*line.split()) in (failure := info(node)["a2_source_failure"]), failure
+        node.kill()
 
 
 def lost_keys():

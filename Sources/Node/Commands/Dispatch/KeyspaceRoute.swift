@@ -153,10 +153,16 @@ public struct KeyspaceRoute {
 
     /// The destination of MOVE or COPY. The handler rejects an invalid one.
     public static func otherDatabase(_ arguments: Arguments, _ reach: CommandReach) -> Int? {
-        if reach == .move { return database(arguments[2]) }
+        namedDatabase(arguments, reach).flatMap { $0 < Limits.databasesMax ? $0 : nil }
+    }
+
+    /// The destination of MOVE or COPY on a Redis server, which may have more databases than a2.
+    public static func namedDatabase(_ arguments: Arguments, _ reach: CommandReach) -> Int? {
+        func number(at index: Int) -> Int? { arguments[index].canonicalInteger.flatMap { $0 >= 0 ? Int($0) : nil } }
+        if reach == .move { return number(at: 2) }
         guard reach == .copy, let option = (3..<max(arguments.count - 1, 3)).last(where: { arguments.isWord($0, "db") })
         else { return nil }
-        return database(arguments[option + 1])
+        return number(at: option + 1)
     }
 
     public static func database(_ argument: ByteView) -> Int? {

@@ -43,7 +43,7 @@ public enum SourceRoute {
         let flags = command.pointee.flags
         let reach = command.pointee.reach
         if !view.databases.isWhole {
-            let named = KeyspaceRoute.otherDatabase(arguments, reach).map { [database, $0] } ?? []
+            let named = KeyspaceRoute.namedDatabase(arguments, reach).map { [database, $0] } ?? []
             if reach == .flushAll || named.contains(where: view.diverts) {
                 return .refused(.crossesMove)
             }

@@ -266,7 +266,7 @@ final class ShardFollower {
             let flushes = arguments.isWord(1, "restore") && arguments.isWord(arguments.count - 1, "flush")
             return flushes ? Outcome(error: "it would remove this cluster's other libraries") : nil
         }
-        if let other = KeyspaceRoute.otherDatabase(arguments, command.pointee.reach),
+        if let other = KeyspaceRoute.namedDatabase(arguments, command.pointee.reach),
             isMoved(database) || isMoved(other)
         {
             return Outcome(error: "it names a database, and only some databases are moved")

@@ -68,7 +68,7 @@ public struct WorkloadObserver {
             (start..<arguments.count).contains { index in names.contains { arguments.isWord(index, $0) } }
         }
         let reach = command.pointee.reach
-        if reach == .flushAll || reach == .select && !isAlone || KeyspaceRoute.otherDatabase(arguments, reach) != nil {
+        if reach == .flushAll || reach == .select && !isAlone || KeyspaceRoute.namedDatabase(arguments, reach) != nil {
             return .acrossDatabases
         }
         if reach == .watch {
