@@ -138,12 +138,12 @@ def second_source():
 
 def other_databases():
     """The follower stops at the first command that links a moved database with another."""
-    for number, line in enumerate(["MOVE k 20", "COPY k k DB 20"]):
+    for number, line in enumerate(["MOVE k 20", "COPY k k DB 20", "SWAPDB 0 20"]):
         source = Redis("databases 32")
         move = Move(source.address, 1, PATIENT, "--watch 0 --db 20:1", prefix=f"data{number}-")
         move()
         node, stays = move.nodes[0], Client(source.port)
-        stays("MSET j 1 k 1"), stays("MOVE j 21"), stays(line)
+        stays("MSET j 1 k 1"), stays("MOVE j 21"), stays("SWAPDB 1 21"), stays(line)
         until(lambda: info(node)["a2_source_failure"])
         assert '"{}" "{}"'.format(*line.split()) in (failure := info(node)["a2_source_failure"]), failure
         node.kill()

@@ -266,6 +266,11 @@ final class ShardFollower {
             let flushes = arguments.isWord(1, "restore") && arguments.isWord(arguments.count - 1, "flush")
             return flushes ? Outcome(error: "it would remove this cluster's other libraries") : nil
         }
+        if arguments.isWord(0, "swapdb"), let first = arguments[1].canonicalInteger,
+            let second = arguments[2].canonicalInteger, !isMoved(Int(first)), !isMoved(Int(second))
+        {
+            return Outcome()
+        }
         if let other = KeyspaceRoute.namedDatabase(arguments, command.pointee.reach),
             isMoved(database) || isMoved(other)
         {
