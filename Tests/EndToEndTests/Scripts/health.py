@@ -86,9 +86,12 @@ def slow_script():
 def busy_digest():
     first, second = start(2, "--repair-interval 3600")
     line = f"inspect digest --node :{first.port} --node :{second.port}"
+    until(lambda: first.call("A2.KEYSPACE CREATE v PREFIX v:")[:2] == b"OK")
     assert first.call("SET {s}damaged good") == b"OK" and first.call("WAIT 1 0") == 1
     with repeating(Client(first.port), [("INCR", "{s}busy")], pause_seconds=0.001):
         until(lambda: "apart from 1 key" in (ended := a2(line)).stderr and ended.returncode == 0)
+        until(lambda: "strong keyspaces were not compared" in a2(line).stdout)
+        until(lambda: json.loads(a2(line + " --json").stdout)["strong-keyspaces-omitted"])
         second.call("A2.DEBUG CORRUPT {s}damaged")
         until(lambda: "busy" not in (ended := a2(line)).stdout and "damaged" in ended.stdout and ended.returncode == 1)
 

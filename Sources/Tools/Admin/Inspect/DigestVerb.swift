@@ -41,6 +41,7 @@ enum DigestVerb {
             }
         }
         guard names.count > 1 else { return }
+        if tree.omitsKeyspaces { tool.print("strong keyspaces were not compared: use A2.DIGEST KEYSPACE on each node") }
         let shared = Slots.partitionCount - tree.uncomparedCount
         let scope =
             tree.isSpread ? " where several of them hold a partition (\(shared) of \(Slots.partitionCount))" : ""
@@ -56,6 +57,7 @@ enum DigestVerb {
             json.field("equal", tree.isEqual)
             if tree.busyKeyCount > 0 { json.field("keys-being-written", tree.busyKeyCount) }
             if let age = tree.oldestComparisonMilliseconds { json.field("oldest-comparison-ms", age) }
+            json.field("strong-keyspaces-omitted", tree.omitsKeyspaces)
             if tree.isSpread { json.field("partitions-not-covered", tree.uncomparedCount) }
             json.array("nodes") { json in
                 for (index, name) in names.enumerated() {
@@ -113,6 +115,8 @@ private struct DigestTree {
     private(set) var oldestComparisonMilliseconds: Int?
     /// The keys whose difference has not lasted.
     private(set) var busyKeyCount = 0
+    /// Only the roots include the strong keyspaces, and those of spread or busy data cannot be compared.
+    private(set) var omitsKeyspaces = false
     private var hasDifference = false
 
     /// With a longer lag, nodes that differ are reported as such.
@@ -152,6 +156,7 @@ private struct DigestTree {
         oldestComparisonMilliseconds = try highest("a2_oldest_comparison_ms")
         // In a spread cluster the roots differ anyway, and only the copies of a partition can be compared.
         hasDifference = !isSpread && Set(roots).count > 1
+        if !showsRoots { omitsKeyspaces = try hasKeyspaces() }
         guard isSpread || hasDifference || depth > 0 && nodes.count == 1 else { return }
         let partitions = parts(Slots.partitionCount, of: try ask("PARTITIONS"))
         uncomparedCount = partitions.count { $0.compactMap { $0 }.count < min(nodes.count, 2) }
@@ -171,6 +176,10 @@ private struct DigestTree {
         progress.end()
     }
 
+    private func hasKeyspaces() throws -> Bool {
+        try nodes.contains { try ($0.info("strong").integer("strong_keyspaces") ?? 0) > 0 }
+    }
+
     /// Nil unless every node knows the figure.
     private func highest(_ field: String) throws -> Int? {
         let values = try nodes.map { try $0.info("a2")[field].flatMap { Int($0) } ?? -1 }
@@ -180,7 +189,8 @@ private struct DigestTree {
     /// Under writes, the sums always differ. So this compares keys, and reports those that differ in the same way after
     /// all writes that were in flight have arrived.
     private mutating func walkBusy(_ partitions: [[String?]], lagMilliseconds: Int, _ tool: Tool) throws {
-        tool.note("the data is being written: comparing key by key, without strong keyspaces")
+        tool.note("the data is being written: comparing key by key")
+        omitsKeyspaces = try hasKeyspaces()
         var suspects = try partitions.indices.map {
             isWorthShowing(partitions[$0]) ? try differingKeys(["\($0)"]) : [:]
         }
