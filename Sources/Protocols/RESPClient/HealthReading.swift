@@ -24,8 +24,11 @@ extension NodeHealth {
     }
 }
 
+/// One line. Blanks stay as they are, because a suggested command may quote them.
 private func printable(_ reply: ReplyValue?) -> String {
-    ControlCharacters.escaped((reply?.text ?? "").split(whereSeparator: \.isWhitespace).joined(separator: " "))
+    let text: String = reply?.text ?? ""
+    let parts: [Substring] = text.split(whereSeparator: { $0.isWhitespace && $0 != " " })
+    return ControlCharacters.escaped(parts.joined(separator: " "))
 }
 
 extension Finding {

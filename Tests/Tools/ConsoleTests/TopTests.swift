@@ -1,5 +1,7 @@
 /// The figures and incidents of `:top`, its drill-down, and what the prompt completes and explains.
 import A2Health
+import A2RESP
+import A2RESPClient
 import A2TestSupport
 import Testing
 
@@ -75,6 +77,19 @@ import Testing
         reading.nodes[1].report("disk-low", "only 2K is free", next: "enlarge it")
         #expect(shown(ViewTop(reading: reading)).contains("! disk-low on node-2: only 2K is free. Next: enlarge it"))
         #expect(ClusterStatus.cells(reading, nil).first == "disk-low on node-2")
+    }
+
+    @Test("A suggested command keeps its blanks when it is read and wrapped")
+    func suggestedCommand() throws {
+        func bulk(_ text: String) -> ReplyValue { .bulk(Array(text.utf8)) }
+        let command = "A2.KEYSPACE ADOPT a DB 0 PREFIX 'a  b:'"
+        let row = ReplyValue.array([bulk("next"), bulk(command)])
+        let report = ReplyValue.array([bulk("findings"), .array([row])])
+        let reports = NodeHealth.all(in: .array([bulk("nodes"), .array([report])]), of: "eu")
+        let finding = try #require(reports.first?.findings.first)
+        let lines: [ViewLine] = [ViewLine([finding.sentence(nowUnixMilliseconds: 0)])]
+        let last: String? = lines.wrapped(ViewStyle(width: 42)).last?.cells.first?.text
+        #expect(last == "  \(command)")
     }
 
     @Test("The command bar tells panes, views and commands apart")

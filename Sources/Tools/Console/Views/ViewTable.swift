@@ -96,10 +96,12 @@ extension ViewLine {
     fileprivate func wrapped(_ style: ViewStyle) -> [ViewLine] {
         guard width > style.width, cells.count == 1, let cell = cells.first else { return [self] }
         var lines = [""]
-        var words = ViewNumber.words(of: cell.text).map { String($0) }
+        var words = ViewNumber.words(of: cell.text)
         // A command is pasted, and its first part alone may mean something else.
-        if let next = words.lastIndex(of: "Next:"), words[next...].dropFirst().starts(with: ["A2.KEYSPACE", "ADOPT"]) {
-            words = words[...next] + [words[(next + 1)...].joined(separator: " ")]
+        if let next = cell.text.firstRange(of: "Next: A2.KEYSPACE ADOPT ") {
+            let start = cell.text.index(next.lowerBound, offsetBy: "Next: ".count)
+            words = ViewNumber.words(of: String(cell.text[..<start]))
+            words.append(String(cell.text[start...]))
         }
         for word in words {
             let last = lines[lines.count - 1]
