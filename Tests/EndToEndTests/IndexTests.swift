@@ -5,7 +5,7 @@ extension EndToEnd {
     @Suite struct Indexes {
         @Test(
             "Indexes survive restarts, joins and restores, and cover spread and strong keys",
-            arguments: ["restart", "parts", "followers", "recovery", "forwarded"])
+            arguments: ["restart", "parts", "followers", "recovery", "spread_undo", "forwarded"])
         func steps(name: String) throws { try runSteps(name, of: "indexes.py") }
     }
 }

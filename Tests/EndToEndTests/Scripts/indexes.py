@@ -106,6 +106,19 @@ def recovery():
         assert is_complete(node) and node.call("FT.SEARCH other * LIMIT 0 0") == [COUNT]
 
 
+def spread_undo():
+    """One home may remove the definitions before another has flushed the partition that stores them."""
+    nodes = Cluster(3, "--fsync always --copies 2", peers="all").nodes
+    until(lambda: all(node.call("A2.READY") == b"OK" for node in nodes))
+    first = nodes[0]
+    until(lambda: first.call(CREATE) == b"OK")
+    fill(first)
+    until(lambda: all(node.call("FT.SEARCH i * LIMIT 0 0") == [COUNT] for node in nodes))
+    assert first.call("SET {a2}neighbour 1") == first.call("FLUSHALL") == b"OK"
+    assert (done := a2(f"snapshot restore --until flush --into :{first.port}")).returncode == 0, done
+    assert first.call("FT._LIST") == [b"i"], done
+
+
 def forwarded():
     """During a move the source answers queries. This one has no search, which shows where a command has run."""
     source = start_redis()

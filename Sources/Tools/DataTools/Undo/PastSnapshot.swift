@@ -19,6 +19,8 @@ struct KeySelection {
     /// All keys.
     init() {}
 
+    init(pattern: [UInt8]) { self.pattern = pattern }
+
     init(_ tool: Tool) throws {
         if let given = tool.value("key") { pattern = Array(given.utf8) }
         if let database = try tool.arguments.integer("db", in: 0...Limits.databasesMax - 1) { databases = [database] }

@@ -22,6 +22,9 @@ struct UndoMoment {
     /// By archive, the partitions whose frame of `end` is in its log. Empty for a time.
     private(set) var loggedFrames: [PartitionSet] = []
 
+    /// The same time for every partition.
+    var withoutFrames: UndoMoment { UndoMoment(end: PastEnd(unixMilliseconds: end.unixMilliseconds)) }
+
     /// A replay that waited for a frame which its log lacks would never stop.
     func end(inArchiveAt index: Int) -> PastEnd {
         PastEnd(
@@ -252,7 +255,7 @@ private struct Flush {
 }
 
 extension LogArchive {
-    fileprivate var isSpread: Bool {
+    var isSpread: Bool {
         KeptReplication(identity.members)?.members.contains { $0.placement.copies != nil } == true
     }
 

@@ -158,16 +158,28 @@ enum UndoVerb {
         return isComplete ? ExitStatus.success : ExitStatus.negative
     }
 
-    /// A flush removes the search indexes with the keys. An undo of some keys leaves the indexes as they are.
-    private static func restoreIndexes(of past: PastSnapshot, _ target: UndoTarget, _ report: inout UndoReport) throws {
-        guard past.keys.pattern == Array("*".utf8), past.keys.databases.contains(DerivedIndex.database) else { return }
-        var lost = IndexDirectory.Contents()
+    private static func indexes(in past: PastSnapshot) throws -> IndexDirectory.Contents {
+        var found = IndexDirectory.Contents()
         var losses = Losses()
         let time = past.moment.end.unixMilliseconds
         try past.state(StoredUsers.partition).withView { state in
             try VisibleKeys.forEach(in: state, partition: StoredUsers.partition, at: time, &losses) { key in
-                lost = key.storedIndexes ?? lost
+                found = key.storedIndexes ?? found
             }
+        }
+        return found
+    }
+
+    /// A flush removes the search indexes with the keys. An undo of some keys leaves the indexes as they are.
+    private static func restoreIndexes(of past: PastSnapshot, _ target: UndoTarget, _ report: inout UndoReport) throws {
+        guard past.keys.pattern == Array("*".utf8), past.keys.databases.contains(DerivedIndex.database) else { return }
+        var lost = try indexes(in: past)
+        if lost.indexes.isEmpty, past.moment.databases != nil, past.archive.isSpread {
+            // Every home removes the definitions, possibly before the flush has reached their partition.
+            let start = past.moment.withoutFrames
+            let keys = KeySelection(pattern: IndexDirectory.key.array)
+            let earlier = try PastSnapshot(past.history, keyspaces: [], moment: start, keys: keys, tool: report.tool)
+            lost = try indexes(in: earlier)
         }
         if lost.indexes.isEmpty { return }
         let writer = try NodeWriter(target.connection, keepsExisting: true)
