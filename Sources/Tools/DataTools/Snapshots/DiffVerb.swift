@@ -3,6 +3,7 @@
 import A2Base
 import A2CRDT
 import A2Consensus
+import A2JSON
 import A2Keyspace
 import A2NodeState
 import A2OS
@@ -212,6 +213,7 @@ struct Comparison {
         }
         summarizeCatalog(in: &found)
         summarizeLedgers(in: &found)
+        summarizeDocuments(in: &found)
         return found
     }
 
@@ -228,6 +230,21 @@ struct Comparison {
             place.element = Array(definition.name.utf8)
             let text = "database \(definition.database), commit \(definition.scope), prefix "
             cells[place] = KeyedState(summary: Array(text.utf8) + definition.prefix, deadline: nil)
+        }
+    }
+
+    /// Replaces the cells of each JSON document by its text. The cells differ after a correct restore.
+    private func summarizeDocuments(in cells: inout [DatabaseKey: KeyedState]) {
+        var documents: [DatabaseKey: [[UInt8]: [UInt8]]] = [:]
+        for key in cells.keys.filter({ $0.type == .json && $0.part == .element }) {
+            guard let value = cells.removeValue(forKey: key)?.state.visible(at: now) else { continue }
+            var root = key
+            root.element = ValueType.rootCellName.array
+            documents[root, default: [:]][key.element] = value
+        }
+        for (root, parts) in documents {
+            guard case .collection(_, let texts)? = VisibleValue(documentCells: parts) else { continue }
+            cells[root] = KeyedState(summary: texts[0], deadline: nil)
         }
     }
 
