@@ -1,7 +1,7 @@
 """Stages incidents on real nodes, and checks that every display gives the same code: health.py BINARY NAME.
 
 The gate runs a few, without a bound on time. `incidents` and `healthy_load` are part of .ci/nightly."""
-import json, pathlib, re, shutil, tarfile, threading, urllib.request
+import json, pathlib, re, shutil, tarfile, threading, timeit, urllib.request
 from nodes import *
 
 DETECTION_SECONDS_MAX = 15
@@ -185,11 +185,9 @@ def lag():
 
 def slow_commands():
     first, second = start()
-    began = time.monotonic()
-    # Until the command takes long with this build.
-    while time.monotonic() - began < 0.15:
-        began = time.monotonic()
-        second.call("APPEND a", "ab" * 100), second.call("LCS a a LEN")
+    # Until the command takes long with this build. A single slow reply may be a stall of the machine.
+    while not all(timeit.timeit(lambda: second.call("LCS a a LEN"), number=1) >= 0.15 for _ in range(3)):
+        second.call("APPEND a", "ab" * 100)
     with repeating(second.call, [("LCS", "a", "a", "LEN")]):
         return expect(first, "latency-high", "LCS")
 
