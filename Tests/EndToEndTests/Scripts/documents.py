@@ -1,4 +1,4 @@
-"""JSON documents on real nodes: documents.py BINARY NAME."""
+"""JSON documents and streams on real nodes: documents.py BINARY NAME."""
 from nodes import *
 
 EDITED = b'{"a":[2,3],"n":3.5,"s":"xy","new":{"b":null}}'
@@ -8,6 +8,21 @@ def tool(line):
     ran = a2(line)
     assert ran.returncode == 0, ran
     return ran.stdout
+
+
+def restored_stream():
+    """A restore gives the cells of a stream other names, which diff must not take for a difference."""
+    first, second = Cluster(2, "--fsync always", peers="earlier").nodes
+    for line in ("XADD events * a 1", "XADD events * a 2", "XGROUP CREATE events g 0", "XREADGROUP GROUP g c COUNT 1 STREAMS events >"):
+        second.call(line)
+    assert second.call("WAIT 1 0") == 1
+    url = f"redis://127.0.0.1:{first.port}"
+    tool(f"snapshot save --node :{first.port} -o before.a2s")
+    first.call("FLUSHALL")
+    tool(f"snapshot restore --until flush --into {url}")
+    tool(f"snapshot diff before.a2s {url}")
+    first.call("XREADGROUP GROUP g c STREAMS events >")
+    assert a2(f"snapshot diff before.a2s {url}").returncode == 1
 
 
 def files():

@@ -89,7 +89,7 @@ public struct ComparedValue: Equatable {
 
     /// The entries, the last id, and each group's position and pending entries. Writing the cells in the RDB format
     /// and reading them again merges those of several regions.
-    private static func elements(ofStream cells: [[UInt8]]) -> [[[UInt8]]] {
+    static func elements(ofStream cells: [[UInt8]]) -> [[[UInt8]]] {
         var payload = ByteBuffer()
         RDBCollectionForm.append(.stream, parts: cells.count, to: &payload) { show in
             for cell in cells { cell.withView(show) }

@@ -214,6 +214,7 @@ struct Comparison {
         summarizeCatalog(in: &found)
         summarizeLedgers(in: &found)
         summarizeDocuments(in: &found)
+        summarizeStreams(in: &found)
         return found
     }
 
@@ -245,6 +246,25 @@ struct Comparison {
         for (root, parts) in documents {
             guard case .collection(_, let texts)? = VisibleValue(documentCells: parts) else { continue }
             cells[root] = KeyedState(summary: texts[0], deadline: nil)
+        }
+    }
+
+    /// Replaces the cells of each stream, which name the replicas that wrote them, by what a client can read.
+    private func summarizeStreams(in cells: inout [DatabaseKey: KeyedState]) {
+        var streams: [DatabaseKey: [(name: [UInt8], value: [UInt8])]] = [:]
+        for key in cells.keys.filter({ $0.type == .stream && $0.part == .element }) {
+            guard let value = cells.removeValue(forKey: key)?.state.visible(at: now) else { continue }
+            var place = key
+            place.element = []
+            streams[place, default: []].append((key.element, value))
+        }
+        for (var place, parts) in streams {
+            guard case .collection(_, let sorted) = VisibleValue(.stream, cells: parts) else { continue }
+            for element in ComparedValue.elements(ofStream: sorted) {
+                place.element = element[0]
+                let words = element.map { Array("\($0.count):".utf8) + $0 }
+                cells[place] = KeyedState(summary: Array(words.joined(separator: " ".utf8)), deadline: nil)
+            }
         }
     }
 
