@@ -117,6 +117,7 @@ final class ClusterNode {
             threads = MergeThreads(count: 4) { lanes, body in (0..<lanes).reversed().forEach(body) }
             settings.bounds.framesPerLaneMin = 1
             settings.bounds.stagedFrameBytesMin = 80
+            settings.bounds.flushedBytesPerTurnMax = 500
         }
         stack = PeerStack(
             node: core.node, locking: PlainLending(), settings: settings,

@@ -96,6 +96,8 @@ public struct ReplicationBounds: Equatable, Sendable {
     public var framesPerLaneMin = 48
     /// A smaller frame is merged in one step of a few milliseconds at most.
     public var stagedFrameBytesMin = 32 * 1024
+    /// Once a peer's flushes have removed this much in one turn, the next ones wait for a later turn.
+    public var flushedBytesPerTurnMax = 8 << 20
 
     public init() {}
 

@@ -1,4 +1,5 @@
-/// Replication beside a long script. The simulator has no script thread, so the test parks the partition itself.
+/// Frames that wait for a long script or for their turn.
+/// The simulator has no script thread, so the test parks the partition itself.
 import A2Base
 import A2NodeState
 import A2RESP
@@ -29,6 +30,24 @@ import Testing
         core.node.parked.removeAll()
         scenario.pass(50)
         #expect(scenario.shown("{a}count").count == 1 && scenario.shown("{b}source").count == 1)
+        #expect(scenario.sum(\.statesJoined) == states)
+        #expect(scenario.rest() == [])
+    }
+
+    @Test("A peer's large flush is merged over many turns, and the writes after it survive") func largeFlush() {
+        let scenario = Scenario([[1, 2], [0, 2], [0, 1]])
+        scenario.pass(3000)
+        for key in 0..<100 { scenario.run(0, "SET key\(key) \(String(repeating: "v", count: 600))") }
+        scenario.pass(3000)
+        let states = scenario.sum(\.statesJoined)
+        scenario.run(0, "FLUSHALL")
+        for key in 0..<10 { scenario.run(0, "INCR key\(key)") }
+        scenario.pass(100)
+        // Only the second node has a small limit for each turn.
+        #expect(scenario.run(2, "DBSIZE") == .integer(10))
+        #expect(scenario.run(1, "DBSIZE") != .integer(10))
+        scenario.pass(2000)
+        #expect(scenario.run(1, "DBSIZE") == .integer(10))
         #expect(scenario.sum(\.statesJoined) == states)
         #expect(scenario.rest() == [])
     }

@@ -3,6 +3,7 @@
 /// The peer thread waits meanwhile, so replication stays one state machine. A lane applies only frames that need no
 /// decision. It leaves any other to the peer thread, together with the later frames of that partition. That includes a
 /// transaction's removals, which must follow its writes, and frames that may wake a client, who then reads other keys.
+/// It also includes flushes, which the peer thread spreads over its turns.
 import A2Base
 import A2CRDT
 import A2Execution
@@ -68,6 +69,7 @@ private final class Lane<Locking: PartitionLocking> {
             if let (header, records, _) = try? FrameCodec.decode(bytes, upTo: rules.level),
                 open.contains(header.partition), header.origin == rules.origin, header.stamp <= rules.latestStamp,
                 bytes.count < rules.frameBytesMax, !header.isGrouped || !RecordCodec.containsRemoval(records),
+                !RecordCodec.beginsWithFlush(records),
                 executor.receiveUnlessParked(header, records: records, bytes: bytes, avoidsWaiters: true) == .applied
             {
                 continue

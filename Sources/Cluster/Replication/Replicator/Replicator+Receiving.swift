@@ -1,5 +1,6 @@
 /// The downstream side of a link: receives a peer's frames and heartbeats.
 import A2Base
+import A2CRDT
 import A2Execution
 import A2Keyspace
 import A2Membership
@@ -110,16 +111,37 @@ extension Replicator {
     /// A partition without clients needs no protection, and its memory may be exchanged for that of a base.
     func mayStage(in partition: Int) -> Bool { network.holdings.own[partition].takesClients }
 
-    /// Nil if the partition is parked.
+    /// Nil if the frame is postponed.
     @inline(always)
     private func merge(_ header: FrameHeader, records: ByteView, bytes: ByteView, link: Int) -> MergeOutcome? {
-        if parked.contains(header.partition) { return nil }
-        let outcome =
-            bytes.count < network.settings.bounds.stagedFrameBytesMin
-            ? executor.receiveUnlessParked(header, records: records, bytes: bytes)
-            : mergeLarge(header, records: records, bytes: bytes, link: link)
-        if outcome == nil { parked.insert(header.partition) }
+        if postponed.contains(header.partition) { return nil }
+        let outcome: MergeOutcome? =
+            if RecordCodec.beginsWithFlush(records) {
+                mergeFlush(header, records: records, bytes: bytes)
+            } else if bytes.count < network.settings.bounds.stagedFrameBytesMin {
+                executor.receiveUnlessParked(header, records: records, bytes: bytes)
+            } else {
+                mergeLarge(header, records: records, bytes: bytes, link: link)
+            }
+        if outcome == nil { postponed.insert(header.partition) }
         return outcome
+    }
+
+    /// The frames of FLUSHALL arrive together, and each visits every key of its partition. Merged in one turn, they
+    /// would keep this node silent until its peers close their links.
+    @inline(never)
+    private func mergeFlush(_ header: FrameHeader, records: ByteView, bytes: ByteView) -> MergeOutcome? {
+        guard flushedBytesInTurn < network.settings.bounds.flushedBytesPerTurnMax,
+            let bytesBefore = usedBytes(of: header.partition)
+        else { return nil }
+        let outcome = executor.receiveUnlessParked(header, records: records, bytes: bytes)
+        flushedBytesInTurn += max(bytesBefore - (usedBytes(of: header.partition) ?? 0), 0)
+        return outcome
+    }
+
+    private func usedBytes(of index: Int) -> Int? {
+        let partition = node.partitions[index]
+        return executor.sliceUnlessParked(of: index) { partition.pointee.usedBytes }
     }
 
     @inline(never)
@@ -131,9 +153,11 @@ extension Replicator {
         return executor.receive(header, records: records, bytes: bytes, staged: frame)
     }
 
-    func retryUnparked(_ now: Moment) {
-        guard !parked.isEmpty, case let free = parked.subtracting(node.parked.partitions), !free.isEmpty else { return }
-        parked = parked.subtracting(free)
+    func retryPostponed(_ now: Moment) {
+        guard !postponed.isEmpty, case let free = postponed.subtracting(node.parked.partitions), !free.isEmpty else {
+            return
+        }
+        postponed = postponed.subtracting(free)
         free.forEach {
             retry($0, now)
             requestGaps($0, answeredBy: nil, now)

@@ -93,11 +93,12 @@ extension Replicator {
     func askForStates(_ now: Moment) {
         guard !repair.isEmpty else { return }
         let catchingUp = recovery.isAsking ? [] : network.peers.map(\.identity.replica).filter { isCatchingUp($0, now) }
+        let waiting = postponed.union(node.parked.partitions)
         let due = repair.takeDue(
             nowMilliseconds: now.monotonicMilliseconds, isOpen: { self.network.link($0)?.isEstablished == true },
             isCovered: { self.executor.versions($0.partition).covers($0.wanted) },
             isAhead: { $0.wanted.stamps.contains { self.network.isTooFarAhead($0, now) } },
-            isComing: { self.node.parked.contains($0.partition) || self.isComing($0, from: catchingUp) })
+            isComing: { waiting.contains($0.partition) || self.isComing($0, from: catchingUp) })
         for (need, request) in due {
             guard let link = network.link(need.link) else { continue }
             var body = ByteBuffer(capacity: 256)

@@ -47,8 +47,9 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     let parallel: ParallelMerge<Locking>?
     var staged = StagedFrames()
     var held: HeldFrames
-    /// The partitions whose frames are held because they were parked.
-    var parked = PartitionSet()
+    /// The partitions whose frames are held because they were parked, or because their flush awaits a later turn.
+    var postponed = PartitionSet()
+    var flushedBytesInTurn = 0
     var repair = RepairPlan()
     /// Set when the process is about to end.
     var handOver: HandOver?
@@ -126,7 +127,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         checkClock(now)
         if now.monotonicMilliseconds >= pace.nextMilliseconds { beat(now) }
         settle()
-        retryUnparked(now)
+        flushedBytesInTurn = 0
+        retryPostponed(now)
         if !staged.isEmpty { staged.discard(executor) { network.link($0) == nil || !mayStage(in: $1) } }
         askForStates(now)
         checkLoading(now)
@@ -152,7 +154,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
             guard link.sending.awaitsEntry || link.sending.owesPosition && isPositionWanted(link) else { continue }
             next = min(next, now.monotonicMilliseconds + 1)
         }
-        if !parked.isEmpty { next = min(next, now.monotonicMilliseconds + 5) }
+        if !postponed.isEmpty { next = min(next, now.monotonicMilliseconds + 5) }
         return min(next, acknowledger.throttle.nextMilliseconds(now))
     }
 

@@ -97,6 +97,12 @@ public enum RecordCodec {
         out.append(UInt8(truncatingIfNeeded: database))
     }
 
+    /// The records of flushes precede those of keys.
+    @inline(__always)
+    public static func beginsWithFlush(_ records: ByteView) -> Bool {
+        !records.isEmpty && records[0] == Flags.database.rawValue
+    }
+
     // MARK: general deltas
 
     public static func append(_ record: Record, to out: inout ByteBuffer) {
