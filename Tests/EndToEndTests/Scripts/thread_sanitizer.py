@@ -172,9 +172,11 @@ def races():
         merging()
         in_clusters()
         spread()
-        run_scenario("migration.py", "sessions")
         run_scenario("fleet.py", "missed_rotations")
         run_scenario("backups.py", "directory")
+        # A move holds more locks at once than the sanitizer's detector of deadlocks can track.
+        os.environ["TSAN_OPTIONS"] += " detect_deadlocks=0"
+        run_scenario("migration.py", "sessions")
     finally:
         reports = [open(path).read() for path in glob.glob("race.*")]
         print(*reports, sep="\n")
