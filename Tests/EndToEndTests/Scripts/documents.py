@@ -21,7 +21,7 @@ def restored_stream():
     first.call("FLUSHALL")
     tool(f"snapshot restore --until flush --into {url}")
     tool(f"snapshot diff before.a2s {url}")
-    first.call("XREADGROUP GROUP g c STREAMS events >")
+    assert first.call("XGROUP SETID events g $") == b"OK"
     assert a2(f"snapshot diff before.a2s {url}").returncode == 1
 
 
