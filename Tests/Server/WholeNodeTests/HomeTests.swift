@@ -78,13 +78,30 @@ import Testing
 
     @Test("A rolling restart causes no error and no stale answer") func rollingRestart() {
         // With the delay, requests are on their way when a node stops.
-        simulate(
-            Layout(copies: 2, delayMicroseconds: 20_000), mutation: RoutingFaults.omitsEndOfForwarding,
-            symptom: "UNCERTAIN"
-        ) { cluster in
+        simulate(Layout(copies: 2, delayMicroseconds: 20_000)) { cluster in
             cluster.serving([.sessions(.spread)], thinkMilliseconds: 10) {
                 for node in cluster.nodes { cluster.restart(node) }
             }
+        }
+    }
+
+    @Test("A write that is on its way to a stopping home runs elsewhere, even if a client prolongs the stop")
+    func stoppingHome() {
+        simulate(layout, mutation: RoutingFaults.omitsEndOfForwarding, symptom: "UNCERTAIN") { cluster in
+            let subscriber = cluster.client(1)
+            subscriber.call("SUBSCRIBE unread")
+            _ = cluster.ask(cluster[1], [["PUBLISH", "unread", String(repeating: "x", count: 2 << 20)]])
+            cluster.pass(milliseconds: 1000)
+            counting(at: 3, cluster) {
+                cluster.pass(milliseconds: 200)
+                cluster.cutting([cluster.network.path(from: 3, to: 1)]) {
+                    cluster.pass(milliseconds: 100)
+                    cluster.stop(cluster[1])
+                }
+                cluster.start(cluster[1])
+                cluster.awaitReady([cluster[1]])
+            }
+            withExtendedLifetime(subscriber) {}
         }
     }
 
