@@ -192,7 +192,9 @@ extension Replicator {
         guard now.monotonicMilliseconds - settings.timing.recoveryMilliseconds >= recovery.deadlineMilliseconds else {
             return
         }
-        let absent = membersWhoHaveNotTold.map(\.label).joined(separator: ", ")
+        // The connected members are about to answer, as they are when a long join has just ended.
+        let unlinked = membersWhoHaveNotTold.filter { network.peer($0.replica)?.downstream == nil }
+        let absent = unlinked.map(\.label).joined(separator: ", ")
         let text =
             "this node may have lost writes, and no member in reach has a spare replica id for it. Writes are rejected "
             + "until these members are started or removed (a2 cluster remove): \(absent)"
