@@ -48,6 +48,8 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     private var spiller = Spiller()
 
     private static var framesBetweenSettling: Int { 4096 }
+    /// A pass moves a quarter of an arena at most.
+    private static var compactionPassesMax: Int { 4 }
 
     /// `countsOthers`: the node had met peers before the snapshot, or there is no snapshot.
     public init(
@@ -105,7 +107,18 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     public mutating func reload(_ partition: Int, _ state: ByteView) throws(ReplayFailure) {
         guard isReplayed(partition) else { return }
         try check(partitions[partition].pointee.reload(state, &context.pointee))
-        if node.memory.hasTier { spill(after: partition) }
+        finishState(of: partition)
+    }
+
+    /// A state's collections are packed only at its end, which leaves up to half of the arena unused. The next
+    /// partition should reuse that memory, or a node would need more to start than to run.
+    private mutating func finishState(of index: Int) {
+        if node.memory.hasTier { spill(after: index) }
+        let partition = partitions[index]
+        for _ in 0..<Self.compactionPassesMax {
+            guard partition.pointee.compact(stepsMax: Self.framesBetweenSettling) else { return }
+            while partition.pointee.compact(stepsMax: Self.framesBetweenSettling) {}
+        }
     }
 
     @inline(never)
@@ -143,7 +156,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         case .frames(let frames): try replayFrames(frames)
         case .state(let partition, let flags, let state):
             try replayState(partition, flags, state)
-            if node.memory.hasTier, isOwn(partition) { spill(after: partition) }
+            if isOwn(partition) { finishState(of: partition) }
         case .keyStates(let partition, let states):
             guard isReplayed(partition) else { return }
             try check(KeyStates(states).adopt(in: partitions[partition], key: clusterKey, context))
