@@ -245,16 +245,19 @@ extension EndToEnd {
             #expect(try client.run("MIGRATE 127.0.0.1 \(target.port) s:moved 0 40000").string == "NOKEY")
             #expect(try target.connect().run("LLEN s:moved") == .integer(2))
 
-            // The index holds a copy of the name, and the row a copy of the reply.
-            let large = "s:" + String(repeating: "x", count: 1 << 20)
-            _ = try client.call("SET", large, large)
-            for (words, megabytes) in [(["A2.SCAN", "s:a", "s:b"], 3), (["SET", large, large, "GET"], 4)] {
-                _ = try client.call(words)
-                #expect(
-                    try poll(forSeconds: 40) {
-                        try client.keyspaceField("db0-s:", "memory-bytes")?.integerValue ?? 0 > megabytes << 20
-                    })
+            // The index holds a copy of the name, and each client's row a copy of its reply, if that is small.
+            func memoryBytes() throws -> Int {
+                Int(try client.keyspaceField("db0-s:", "memory-bytes")?.integerValue ?? 0)
             }
+            let large = "s:" + String(repeating: "x", count: 1 << 20)
+            let small = String(repeating: "x", count: 1000)
+            _ = try client.call("MSET", large, large, "s:small", small)
+            try client.run("A2.SCAN s:a s:b")
+            #expect(try poll(forSeconds: 40) { try memoryBytes() > 3 << 20 })
+            let bytesBefore = try memoryBytes()
+            let others = try (0..<20).map { _ in try server.connect() }
+            for other in others { _ = try other.call("SET", "s:small", small, "GET") }
+            #expect(try poll(forSeconds: 40) { try memoryBytes() > bytesBefore + others.count * small.count / 2 })
         }
 
         @Test("A pipeline with large replies runs in parts, as its client reads them")
