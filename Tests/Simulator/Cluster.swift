@@ -472,6 +472,9 @@ public final class Cluster {
             guard peer.cluster.id == node.cluster.id, !peer.isOutside || peer.isHandingOver && !peer.hasLeft else {
                 return false
             }
+            // The members refuse a joiner that only an expelled node has admitted, so its data never reaches them.
+            let isListed = node.report.peers.contains { $0.node == slots[other].number }
+            if peer.core.node[gate: .membershipInDoubt] != nil, !isListed { return false }
             theirs = Self.watchedPartitions.map(peer.versions)
         } else if let disk = slots[other].disk, disk.cluster.id == node.cluster.id {
             theirs = (disk.isCut ? nil : disk.batches.last?.versions) ?? disk.synced ?? []
