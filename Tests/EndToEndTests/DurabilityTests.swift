@@ -19,6 +19,8 @@ import Testing
         _ = try client.call("EXEC")
         _ = try client.call("DEL", "key:7")
         _ = try client.call("RENAME", "key:8", "renamed")
+        // A fast build could otherwise take its digest within that key's millisecond.
+        try #require(try poll(forSeconds: 40) { try client.call("EXISTS", "fleeting") == .integer(0) })
     }
 
     private func digest(_ server: ServerProcess) throws -> String {
