@@ -60,7 +60,7 @@ extension Cluster {
         core.setClock(wall)
         var past = RecoveredState()
         do {
-            (past.cut, past.settleCut) = try disk.replay(
+            try disk.replay(
                 into: core, shares: 1 + random.below(3), leaseMilliseconds: lease, nowMilliseconds: wall,
                 faults: plan.mergeFaultsNow)
         } catch {

@@ -63,7 +63,7 @@ extension Cluster {
         let wall = node.core.executor.context.pointee.nowMilliseconds
         other.setClock(wall)
         do {
-            _ = try disk.replay(
+            try disk.replay(
                 into: other, shares: 1 + random.below(3), leaseMilliseconds: lease, nowMilliseconds: wall,
                 faults: plan.mergeFaultsNow)
         } catch { return fail("\(name) comes back once, and then not: \(error)") }

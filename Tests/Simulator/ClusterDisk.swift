@@ -136,11 +136,10 @@ struct ClusterDisk {
     /// Makes a node out of the snapshot and the log.
     func replay(
         into node: SimNode, shares: Int, leaseMilliseconds: Int64, nowMilliseconds: Int64, faults: Faults
-    ) throws(ReplayFailure) -> (cut: Stamp, settleCut: Stamp) {
+    ) throws(ReplayFailure) {
         #if DEBUG
             if !faults.isEmpty { node.leaveOut(faults) }
         #endif
-        var highest = (cut: Stamp.zero, settleCut: Stamp.zero)
         for share in 0..<shares {
             var replayer = LogReplayer<PlainLending>(
                 node: node.node, cluster: "simulated", share: share, of: shares,
@@ -158,9 +157,7 @@ struct ClusterDisk {
                 }
             }
             replayer.finish(as: replica, leaseMilliseconds: leaseMilliseconds)
-            highest = (max(highest.cut, replayer.cuts.cut), max(highest.settleCut, replayer.cuts.settleCut))
         }
         node.node.goOn(as: replica)
-        return highest
     }
 }

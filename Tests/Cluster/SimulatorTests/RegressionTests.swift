@@ -171,14 +171,6 @@ import A2NodeState
             #expect(scenario.run(0, "EXISTS {a}k", later: 0) == .integer(hasFix ? 0 : 1))
         }
 
-        @Test("A node resumes with no cut that one of its partitions has not reached")
-        func cutOfFirstRepair() throws {
-            // The crash came during the first repair: one partition had a peer's cut, the one with `k` had none.
-            let cut = try Desk().now(minus: -1000)
-            let desk = try Desk(recovered: RecoveredState(cut: cut, settleCut: cut), writing: ["SET k v"])
-            #expect(desk.replicator.stability.cut < cut && desk.replicator.stability.settleCut < cut)
-        }
-
         @Test("Digests leave out the keys that may have been freed, however far behind the asking clock is")
         func digestForSlowClock() throws {
             let desk = try Desk()

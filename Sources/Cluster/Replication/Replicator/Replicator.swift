@@ -77,9 +77,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         guard let id = recovered.cluster.id else { return loading.hasStaleData = recovered.cluster.isLoading }
         let hasLostData = recovered.meters == .lostWithLog && !recovered.isCopy && executor.isUnused
         network.resume(recovered, in: id, hasLostData: hasLostData)
-        // A crash during the first catch-up can leave some partitions empty and others with a peer's cut.
-        let reached = executor.lowestCut()
-        stability.resume(cut: min(recovered.cut, reached), settleCut: min(recovered.settleCut, reached))
+        let (cut, settleCut) = executor.commonCuts()
+        stability.resume(cut: cut, settleCut: settleCut)
         recovery.hadPeers = network.hasEverMet
         if network.formation.isJoining { recovery.doubtDisk() }
     }

@@ -11,7 +11,12 @@ extension Partition {
     public mutating func reload(_ state: ByteView, _ context: inout ExecutionContext) -> StateJoinOutcome {
         precondition(keyCount == 0 && versions.stamps.isEmpty, "a snapshot loaded over keys")
         let outcome = joinState(state, &context)
-        if case .joined = outcome { causal.resumeOwnWrites() }
+        guard case .joined = outcome else { return outcome }
+        causal.resumeOwnWrites()
+        // A join skips a state without writes, but the node resumes from the cuts that all its partitions have.
+        if versions.stamps.isEmpty, let head = try? StateReader(state).head {
+            causal.replay(cut: head.cut, settleCut: min(head.context.settleCut, head.cut), fences: head.context.fences)
+        }
         return outcome
     }
 

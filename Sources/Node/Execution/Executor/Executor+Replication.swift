@@ -28,17 +28,17 @@ extension Executor {
         if partitions[partition].pointee.hasForgottenExpired { enterWhole(partition) }
     }
 
-    /// The lowest cut among the complete partitions that have applied any write.
-    public func lowestCut() -> Stamp {
-        (0..<Slots.partitionCount).reduce(.distantFuture) { lowest, partition in
-            locking.acquire(partition)
-            defer { locking.release(partition) }
-            if partitions[partition].pointee.versions.stamps.isEmpty || !partitions[partition].pointee.phase.isComplete
-            {
-                return lowest
+    /// The cuts that every complete partition has reached, from which the node resumes after a restart.
+    ///
+    /// The node passes its own cuts to all of these partitions. A higher cut came with a peer's state, and holds only for
+    /// the partition of that state: another one would fold increments that their author has continued since.
+    public func commonCuts() -> (cut: Stamp, settleCut: Stamp) {
+        let reached = (0..<Slots.partitionCount).compactMap { index in
+            slice(of: index) {
+                partitions[index].pointee.phase.isComplete ? partitions[index].pointee.causal.recoveredCuts : nil
             }
-            return min(lowest, partitions[partition].pointee.causal.recoveredCuts.cut)
         }
+        return (reached.map(\.cut).min() ?? .zero, reached.map(\.settleCut).min() ?? .zero)
     }
 
     /// Whether no partition has ever applied a write. Users and functions are writes too.

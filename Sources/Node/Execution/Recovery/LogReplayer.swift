@@ -244,15 +244,4 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
             node.memory.report(partitions[$0])
         }
     }
-
-    /// The highest cuts in this share, from which the node resumes. An unconfirmed partition may have a peer's cut.
-    public var cuts: (cut: Stamp, settleCut: Stamp) {
-        var highest = (cut: Stamp.zero, settleCut: Stamp.zero)
-        for partition in stride(from: share, to: shareEnd, by: shareCount)
-        where partitions[partition].pointee.phase.isComplete {
-            let cuts = partitions[partition].pointee.causal.recoveredCuts
-            highest = (max(highest.cut, cuts.cut), max(highest.settleCut, cuts.settleCut))
-        }
-        return highest
-    }
 }

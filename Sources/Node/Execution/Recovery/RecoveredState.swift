@@ -5,8 +5,6 @@ import A2PeerWire
 public struct RecoveredState: Sendable {
     /// The persisted member table; empty for a new node.
     public var members: [MemberEntry]
-    public var cut: Stamp
-    public var settleCut: Stamp
     /// Nothing ever sent to a peer can be missing: the node had all its own writes, and then either stopped cleanly or
     /// sent peers only durable data.
     public var isWhole: Bool
@@ -35,15 +33,13 @@ public struct RecoveredState: Sendable {
     }
 
     public init(
-        members: [MemberEntry] = [], cut: Stamp = .zero, settleCut: Stamp = .zero, isWhole: Bool = false,
+        members: [MemberEntry] = [], isWhole: Bool = false,
         resumePoints: [HandshakeFacts.ResumePoint] = [], isUnsure: Bool = false, cluster: KeptCluster = KeptCluster(),
         incarnation: UInt128? = nil, isCopy: Bool = false, meters: Meters = .known
     ) {
         self.meters = meters
         self.members = members
         self.resumePoints = resumePoints
-        self.cut = cut
-        self.settleCut = settleCut
         self.isWhole = isWhole
         self.isUnsure = isUnsure
         self.cluster = cluster

@@ -175,7 +175,7 @@ final class Store: Sendable {
         if found.start.isIncomplete { shared.log?.snapshots.ask() }
         if found.log.repair == nil, isAsLeft { notePlaces(found.log, shared.node.backlog) }
         report(found.start, log: found.log, load: load, shared: shared)
-        var recovered = try past(load, found.log)
+        var recovered = try past(found.log)
         recovered.formatLevel = keeper.formatLevel
         recovered.isConverted = identity.formatLevel < .base
         return recovered
@@ -276,7 +276,7 @@ final class Store: Sendable {
         }
     }
 
-    private func past(_ load: StoreLoad, _ log: RecoveredLog) throws(StoreFailure) -> RecoveredState {
+    private func past(_ log: RecoveredLog) throws(StoreFailure) -> RecoveredState {
         guard let kept = KeptReplication(identity.members) else {
             throw .otherNode(
                 "the member table in the identity of \(directory.value.path) cannot be read: restore the directory from a backup, or start with an empty one to resync from the peers"
@@ -285,7 +285,7 @@ final class Store: Sendable {
         // The dropped part of the log may include frames that the resume points claim are here.
         if log.repair != nil { keeper.note([], onceSynced: false) }
         return RecoveredState(
-            members: kept.members, cut: load.cut, settleCut: load.settleCut,
+            members: kept.members,
             isWhole: identity.ending != .mayHaveLost && !keeper.isCopy && log.repair == nil && log.tornBytes == 0,
             resumePoints: log.repair == nil ? kept.resumePoints : [], isUnsure: kept.isUnsure,
             cluster: kept.cluster, incarnation: kept.incarnation, isCopy: keeper.isCopy,

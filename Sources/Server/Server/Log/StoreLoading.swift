@@ -12,8 +12,6 @@ import Synchronization
 
 /// The result of a load.
 struct StoreLoad: Sendable {
-    var cut = Stamp.zero
-    var settleCut = Stamp.zero
     var framesReplayed = 0
     var milliseconds: Int64 = 0
 }
@@ -55,10 +53,7 @@ struct StoreLoader {
         for thread in threads { thread.join() }
         var sum = StoreLoad()
         for result in results.withLock({ $0 }) {
-            let part = try result.get()
-            sum.cut = max(sum.cut, part.cut)
-            sum.settleCut = max(sum.settleCut, part.settleCut)
-            sum.framesReplayed += part.framesReplayed
+            sum.framesReplayed += try result.get().framesReplayed
         }
         sum.milliseconds = SystemClock.monotonicMilliseconds - started
         return sum
@@ -83,10 +78,7 @@ struct StoreLoader {
         }
         // A replica id is in the identity before any write under it, so one that is only in the log was never used.
         replayer.finish(as: replica, leaseMilliseconds: leaseMilliseconds)
-        var result = StoreLoad()
-        (result.cut, result.settleCut) = replayer.cuts
-        result.framesReplayed = replayer.framesReplayed
-        return result
+        return StoreLoad(framesReplayed: replayer.framesReplayed)
     }
 
     private func reload(
