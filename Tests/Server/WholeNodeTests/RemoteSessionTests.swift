@@ -29,6 +29,20 @@ import Testing
         }
     }
 
+    @Test("A query that needs a keyspace waits for the forwarded commands before it") func pipelinedQuery() {
+        simulate(Layout(regions: [2], copies: 1, hasKeyspace: true)) { cluster in
+            cluster.ask(cluster[1], "FT.CREATE products SCHEMA title TEXT")
+            cluster.ask(cluster[1], "HSET product title lamp")
+            cluster.pass(milliseconds: 500)
+            for number in 0..<8 {
+                let replies = cluster.client(1).run(
+                    ["GET k\(number)", "FT.SEARCH products lamp NOCONTENT"].map(\.words))
+                cluster.expect(
+                    replies[0].isNull && replies[1].leaves == ["1", "product"], "the replies are \(replies)")
+            }
+        }
+    }
+
     @Test("The late invalidations of a broadcast name no forbidden key") func endedBroadcast() {
         simulate(Layout(regions: [2], copies: 1)) { cluster in
             cluster.ask(cluster[1], "ACL SETUSER u on >p ~public* +@all")

@@ -283,6 +283,7 @@ struct Admission {
             return .wait(.earlierReplies)
         }
         if case .local = target { return nil }
+        if canWait, session.pointee.spread.isBatchOpen, !isQueued { return .wait(.earlierReplies) }
         // A script on this node has to be killable without a quorum.
         if command.pointee.reach == .kill, node.scripts.isAnyLong { return nil }
         if case .spanning = target, isQueued || !canWait && !flags.mayWrite { return nil }
@@ -316,17 +317,10 @@ struct Admission {
     ) throws(CommandError) -> Route? {
         let spread = SpreadAdmission(
             command: command, arguments: arguments, session: session, node: node, routes: routes)
-        if let keyspaces {
-            if session.pointee.spread.isBatchOpen, !isQueued, hasValidArity {
-                guard case .local = KeyspaceRoute.of(command, arguments, session.pointee, in: keyspaces) else {
-                    return .wait(.earlierReplies)
-                }
-            }
-            if let route = try self.route(in: keyspaces, protocolVersion, canWait: true, isOutOfMemory) {
-                // A flush that cannot finish must not begin with the strong keys.
-                if case .gather = route, case .reject(let error)? = spread.route { throw error }
-                return route
-            }
+        if let keyspaces, let route = try route(in: keyspaces, protocolVersion, canWait: true, isOutOfMemory) {
+            // A flush that cannot finish must not begin with the strong keys.
+            if case .gather = route, case .reject(let error)? = spread.route { throw error }
+            return route
         }
         try checkClient(protocolVersion)
         guard let route = spread.route else { return nil }
