@@ -38,6 +38,8 @@ final class HostedKeyspace {
     private var activeMilliseconds: Int64 = 0
     /// The log's time minus the monotonic clock is at least this, because an entry is applied after it is written.
     private var timeLeadMilliseconds: Int64?
+    /// See `RunnerOrder.requireClocks`.
+    private var clockQuorum = 1
     var outputs: [ConsensusInput] = []
 
     private static let tickMilliseconds: Int64 = 100
@@ -71,6 +73,8 @@ final class HostedKeyspace {
         nextTickMilliseconds = min(nextTickMilliseconds, steady + Self.tickMilliseconds)
     }
 
+    private var peerClocks: PeerClocks? { runner.clocks.requiring(clockQuorum) }
+
     /// The log's time has reached at least this.
     private func timeMilliseconds(at steady: Int64) -> Int64 {
         max(state.timeMilliseconds, timeLeadMilliseconds.map { $0 + steady } ?? 0)
@@ -89,11 +93,12 @@ final class HostedKeyspace {
             if !entries.isEmpty { timeLeadMilliseconds = state.timeMilliseconds - steady }
             report(.applied(through: index))
         case .allowReads: if owner == nil { role = .follower }
+        case .requireClocks(let count): clockQuorum = count
         case .serve(let ballot):
             // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next sweep.
             isUpkeepBehind = maintainAsFollower()
             let clock = LogClock(
-                after: timeMilliseconds(at: steady), offsetMilliseconds: state.offsetMilliseconds, now, runner.clocks)
+                after: timeMilliseconds(at: steady), offsetMilliseconds: state.offsetMilliseconds, now, peerClocks)
             role = .owner(KeyspaceOwner(ballot: ballot, state: state, scope: scope, clock: clock, runner: runner))
             reportedSummary = nil
         case .stop:
@@ -143,7 +148,7 @@ final class HostedKeyspace {
         let isTick = steady >= nextTickMilliseconds
         defer { if isTick { scheduleTick(after: steady) } }
         if let owner {
-            owner.readClock(now)
+            owner.readClock(now, peerClocks)
             timeLeadMilliseconds = owner.timeMilliseconds - steady
         }
         if isIndexing {

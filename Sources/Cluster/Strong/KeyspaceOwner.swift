@@ -87,9 +87,9 @@ final class KeyspaceOwner {
 
     // MARK: Batches
 
-    func readClock(_ now: Moment) {
+    func readClock(_ now: Moment, _ peers: PeerClocks?) {
         if faults.contains(.followsOwnClock) { clock = LogClock(after: 0, offsetMilliseconds: 0, now, PeerClocks()) }
-        clock.advance(to: now, runner.clocks)
+        clock.advance(to: now, peers)
         transfers.steadyMilliseconds = now.monotonicMilliseconds
         runner.distrustsClock = abs(clock.unixMilliseconds - now.unixMilliseconds) > LogClock.stepMilliseconds
     }

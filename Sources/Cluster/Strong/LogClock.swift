@@ -2,7 +2,7 @@
 ///
 /// It advances with the monotonic clock, and never falls. The median of the members' wall clocks steers it slowly, so one
 /// wrong clock has no effect. When that median is set, as that of a single node is, the offset to Unix time changes
-/// instead, and every TTL keeps its length.
+/// instead, and every TTL keeps its length. Fewer clocks than a majority of the voters have no effect at all.
 import A2Base
 import A2Membership
 
@@ -20,6 +20,9 @@ public struct PeerClocks: Sendable {
     }
 
     var isEmpty: Bool { earliest.isEmpty }
+
+    /// Nil unless there are at least `quorum` clocks, that of this node included.
+    func requiring(_ quorum: Int) -> PeerClocks? { earliest.count + 1 >= quorum ? self : nil }
 
     /// The bounds of the median of these clocks and this node's. Of an even number, they span the two in the middle.
     func medianUnixMilliseconds(at now: Moment) -> ClosedRange<Int64> {
@@ -50,9 +53,9 @@ struct LogClock {
     private static let distrustMilliseconds: Int64 = 600_000
 
     /// `timeMilliseconds` is known to have been reached. The wall clocks add the time in which no voter ran.
-    init(after timeMilliseconds: Int64, offsetMilliseconds: Int64, _ now: Moment, _ peers: PeerClocks) {
-        self.timeMilliseconds = max(
-            timeMilliseconds, peers.medianUnixMilliseconds(at: now).lowerBound + offsetMilliseconds)
+    init(after timeMilliseconds: Int64, offsetMilliseconds: Int64, _ now: Moment, _ peers: PeerClocks?) {
+        let wallMilliseconds = peers.map { $0.medianUnixMilliseconds(at: now).lowerBound + offsetMilliseconds }
+        self.timeMilliseconds = max(timeMilliseconds, wallMilliseconds ?? 0)
         self.offsetMilliseconds = offsetMilliseconds
         readMilliseconds = now.monotonicMilliseconds
         steeredMilliseconds = now.monotonicMilliseconds
@@ -61,10 +64,12 @@ struct LogClock {
 
     var unixMilliseconds: Int64 { timeMilliseconds - offsetMilliseconds }
 
-    mutating func advance(to now: Moment, _ peers: PeerClocks) {
+    /// `peers` is nil without a quorum of clocks.
+    mutating func advance(to now: Moment, _ peers: PeerClocks?) {
         let steady = max(now.monotonicMilliseconds, readMilliseconds)
         let elapsed = steady - exchange(&readMilliseconds, with: steady)
         timeMilliseconds += elapsed
+        guard let peers else { return }
         let median = peers.medianUnixMilliseconds(at: now)
         // Between two clocks that disagree, the log's own time decides.
         let isAgreed = median.upperBound - median.lowerBound < Self.stepMilliseconds

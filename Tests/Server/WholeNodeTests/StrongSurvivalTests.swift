@@ -47,6 +47,41 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A voter that is an hour ahead ends no lock when it takes over after a silence", arguments: [1, 3])
+    func takeoverAfterSilence(wrong: Int) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            let right = cluster[4 - wrong]
+            cluster[wrong].machine.wallOffsetMilliseconds += 3_600_000
+            // The silence ends at different points between two announcements of the clocks.
+            for silenceMilliseconds in [3000, 3170, 3340] {
+                cluster.makeOwner(2)
+                cluster.ask(cluster[2], "A2.KEYSPACE OWNER s AUTO")
+                cluster.ask(cluster[2], "SET s:lock a EX 1800")
+                let end = cluster.nowMilliseconds + 1_800_000
+                cluster.crash([cluster[2]], losesPower: false) {
+                    cluster.pass(milliseconds: 200)
+                    cluster.pause(right) { cluster.pass(milliseconds: silenceMilliseconds) }
+                    cluster.ask(right, "GET s:lock")
+                    cluster.expectTTL(of: "s:lock", milliseconds: end - cluster.nowMilliseconds, at: right)
+                }
+            }
+        }
+    }
+
+    @Test("An owner that is cut off from the other voter does not follow its own clock", arguments: [nil, 1])
+    func isolatedOwner(copies: Int?) {
+        simulate(Layout(regions: [2], copies: copies, hasKeyspace: true)) { cluster in
+            cluster.makeOwner(1)
+            cluster.ask(cluster[2], "SET s:lock a EX 30")
+            let deadline = cluster.ask(cluster[2], "PEXPIRETIME s:lock")
+            cluster[1].machine.wallOffsetMilliseconds += 45_000
+            cluster.isolate(cluster[1]) { cluster.pass(milliseconds: 3000) }
+            cluster.ask(cluster[2], "SET s:k v")
+            cluster.expect(cluster.ask(cluster[2], "PEXPIRETIME s:lock") == deadline, "the deadline has moved")
+        }
+    }
+
     @Test("A single node that was a day ahead keeps its TTLs running, and its versions rising") func dayAhead() {
         simulate(Layout(regions: [1], hasKeyspace: true)) { cluster in
             cluster.expectedErrors.append("clock")

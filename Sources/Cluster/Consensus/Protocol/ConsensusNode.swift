@@ -98,7 +98,7 @@ public final class ConsensusNode {
         if now >= pingDueMilliseconds {
             pingDueMilliseconds = now + context.settings.reportMilliseconds
             for node in context.linkedNodes { context.send(.ping(sentMilliseconds: now), to: node) }
-            announceClocks()
+            context.announceClocks()
         }
         let isTick = now >= tickDueMilliseconds
         if isTick { tick() }
@@ -164,11 +164,6 @@ public final class ConsensusNode {
             wake(participant)
             participant.tenure?.noteActivity()
         }
-    }
-
-    private func announceClocks() {
-        let links = context.linkedNodes.filter(context.isReachable).compactMap { context.links[Int($0)] }
-        context.output.events.append(.clocks(links.compactMap(\.clockMilliseconds)))
     }
 
     // MARK: The node
@@ -343,7 +338,7 @@ public final class ConsensusNode {
         case .ping(let sent): context.send(.pong(sentMilliseconds: sent, unixMilliseconds: unixMilliseconds), to: node)
         case .pong(let sent, let unix):
             context.links[Int(node)]?.clockMilliseconds = unix - context.now...unix - min(sent, context.now)
-            if link.clockMilliseconds == nil { announceClocks() }
+            if link.clockMilliseconds == nil { context.announceClocks() }
             // A pause of either process must not count as distance: the estimate falls at once, and rises slowly.
             let sample = min(max(context.now - sent, 0), Self.roundTripMillisecondsMax)
             let estimate = link.roundTripMilliseconds.map { min(sample, $0 + (sample - $0 + 7) / 8) }

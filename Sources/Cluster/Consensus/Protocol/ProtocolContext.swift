@@ -77,6 +77,10 @@ final class ProtocolContext {
         links[Int(node)].map { isRecent($0.heardMilliseconds, from: node) } ?? false
     }
 
+    func announceClocks() {
+        output.events.append(.clocks(linkedNodes.filter(isReachable).compactMap { links[Int($0)]?.clockMilliseconds }))
+    }
+
     func newVoterID() -> VoterID { VoterID(rawValue: max(random.next(), 1)) }
 
     func applicant(_ id: VoterID) -> Applicant {

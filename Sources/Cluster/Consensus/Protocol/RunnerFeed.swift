@@ -38,6 +38,8 @@ final class RunnerFeed {
     /// The commit index when loading began.
     private var loadTarget = 0
     private var isPaused = false
+    /// The count of the last `requireClocks`.
+    private var clockQuorum = 0
 
     init(_ log: VoterLog) { self.log = log }
 
@@ -78,7 +80,16 @@ final class RunnerFeed {
         phase = .serving(ballot)
         isPaused = false
         allowsReads = true
+        // The voters have just answered, but the last announcement may date from a silence before the election.
+        context.announceClocks()
+        updateClockQuorum()
         order(.serve(ballot))
+    }
+
+    /// Call when the voters may have changed.
+    func updateClockQuorum() {
+        let majority = log.configuration.current.voters.count / 2 + 1
+        if exchange(&clockQuorum, with: majority) != majority { order(.requireClocks(majority)) }
     }
 
     func canServe(_ ballot: Ballot) -> Bool {
@@ -179,6 +190,7 @@ final class RunnerFeed {
     private func reset() {
         needsReload = false
         allowsReads = false
+        clockQuorum = 0
         loadTarget = log.commit
         position = log.outline.snapshot?.first ?? .start
         phase = log.outline.snapshot == nil ? .following : .loading(offset: 0)
