@@ -169,16 +169,16 @@ extension EndToEnd {
 }
 
 extension EndToEnd.Replication {
-    @Test("Two nodes that differ in ten keys find and repair exactly those")
+    @Test("A node that differs from two others in ten keys finds and repairs exactly those")
     func corruption() throws {
-        let mesh = try Mesh(2)
+        let mesh = try Mesh(3)
         try mesh.waitUntilAllWritable()
         let first = try mesh.connect(0)
         for index in 0..<20_000 { first.enqueue([bytes("SET"), bytes("key:\(index)"), bytes("value:\(index)")]) }
         for _ in 0..<20_000 { _ = try first.receive() }
         try mesh.waitUntilEqual()
         func repaired() throws -> Int {
-            try (0..<2).reduce(0) { sum, number in
+            try (0..<3).reduce(0) { sum, number in
                 let info = try mesh.connect(number).call("INFO", "a2").string ?? ""
                 let line = info.split(separator: "\r\n").first { $0.hasPrefix("a2_keys_repaired:") }
                 return sum + (try #require(line.flatMap { Int($0.dropFirst("a2_keys_repaired:".count)) }))

@@ -102,7 +102,7 @@ extension Cluster {
         let replica = start?.snapshot.replica ?? disk.founder
         let node = SimNode(replica: replica, counted: [replica], seed: random.next(), backlogBytes: plan.backlogBytes)
         var loader = LogReplayer<PlainLending>(
-            node: node.node, cluster: "simulated", share: 0, of: 1, countsOthers: start?.snapshot.countsOthers ?? false,
+            node: node.node, share: 0, of: 1, countsOthers: start?.snapshot.countsOthers ?? false,
             nowMilliseconds: end)
         for partition in 0..<Slots.partitionCount {
             try start?.snapshot.states[partition]?.withView { try loader.reload(partition, $0) }

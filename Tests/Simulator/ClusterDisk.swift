@@ -142,7 +142,7 @@ struct ClusterDisk {
         #endif
         for share in 0..<shares {
             var replayer = LogReplayer<PlainLending>(
-                node: node.node, cluster: "simulated", share: share, of: shares,
+                node: node.node, share: share, of: shares,
                 countsOthers: snapshot?.countsOthers ?? false, nowMilliseconds: nowMilliseconds)
             if let snapshot { replayer.hold(snapshot.holding) }
             for partition in 0..<Slots.partitionCount {

@@ -2,6 +2,7 @@
 import A2Execution
 import A2Membership
 import A2NodeState
+import A2Replication
 
 #if DEBUG
     import A2Base
@@ -60,6 +61,10 @@ import A2NodeState
                 // The simulator stops where a node logs an error.
                 scenario.cluster.failures.removeAll { $0.contains("differ from") }
             }
+            #expect(scenario.sum { UInt64($0.disputes.keyCount) } == 2)
+            let other = scenario.cluster.slots[0].number
+            scenario.node(1).stack.request(.takeCopy(node: other, key: nil), scenario.cluster.moment(1))
+            scenario.pass(3000)
             #expect(scenario.shown("{a}hash").count == 1)
         }
 

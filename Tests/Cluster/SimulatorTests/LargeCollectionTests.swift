@@ -119,22 +119,22 @@ import A2Replication
 
         @Test("One field that differs is repaired without sending the hash", arguments: [0, 1])
         func repair(spoiled: Int) {
-            let scenario = Scenario.mesh(2, backlogBytes: 1 << 20)
+            let scenario = Scenario.mesh(3, backlogBytes: 1 << 20)
             for command in Self.kinds[1].commands(count: 3000) { scenario.run(0, command) }
             scenario.pass(3000)
             let core = scenario.node(spoiled).core
             _ = core.partition(Slots.partition("k")).pointee.corrupt(
                 database: 0, key: ByteView("k"), &core.executor.context.pointee)
             #expect(scenario.shown("k").count == 2)
-            let before = scenario.sum { $0.peers[0].bytesReceived }
+            let before = scenario.sum { $0.peers[0].bytesReceived + $0.peers[1].bytesReceived }
             scenario.node(0).stack.request(.sync(node: nil), scenario.cluster.moment(0))
-            for _ in 0..<3 {
-                scenario.pass(300)
+            for _ in 0..<10 {
+                scenario.pass(100)
                 // The simulator stops where a node logs an error.
                 scenario.cluster.failures.removeAll { $0.contains("differ from") }
             }
             #expect(scenario.shown("k").count == 1)
-            #expect(scenario.sum { $0.peers[0].bytesReceived } - before < 15_000)
+            #expect(scenario.sum { $0.peers[0].bytesReceived + $0.peers[1].bytesReceived } - before < 15_000)
         }
     }
 #endif

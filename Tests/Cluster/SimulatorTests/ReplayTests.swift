@@ -85,7 +85,7 @@ import Testing
     }
 
     private func replayer(_ node: SimNode, _ now: Int64) -> LogReplayer<PlainLending> {
-        LogReplayer(node: node.node, cluster: "a2", share: 0, of: 1, countsOthers: false, nowMilliseconds: now)
+        LogReplayer(node: node.node, share: 0, of: 1, countsOthers: false, nowMilliseconds: now)
     }
 
     @Test("A node without peers comes back out of its log as it was")
@@ -320,7 +320,7 @@ import Testing
 
         let again = self.node()
         var replayer = LogReplayer<PlainLending>(
-            node: again.node, cluster: "a2", share: 0, of: 1, countsOthers: true, nowMilliseconds: now)
+            node: again.node, share: 0, of: 1, countsOthers: true, nowMilliseconds: now)
         try state.view.array.withView { bytes throws(ReplayFailure) in try replayer.reload(number, bytes) }
         for entry in node.takeEntries() {
             try entry.content.withView { bytes throws(ReplayFailure) in

@@ -77,30 +77,28 @@ private let start = PartitionBench.start
             for line in here where !there.contains(line) { differing.append((line.database, line.name)) }
         }
         #expect(differing.map { String(decoding: $0.name, as: UTF8.self) }.sorted() == ["key7", "n", "set"])
-        // Both send what they have; each key's winner is the same on both sides.
-        var adopted = 0
-        var states = [ByteBuffer().array, []]
-        for index in 0..<2 {
-            var buffer = ByteBuffer()
-            KeyStates.write(differing, of: nodes[index].partition.pointee, into: &buffer)
-            states[index] = buffer.array
-        }
-        for index in 0..<2 {
-            let bench = nodes[index].bench
-            let outcome = states[1 - index].withView {
-                KeyStates($0).adopt(in: bench.partition, key: key, bench.context)
+        var buffer = ByteBuffer()
+        KeyStates.write(differing, of: nodes[0].partition.pointee, into: &buffer)
+        let states = buffer.array
+        let bench = nodes[1].bench
+        func adopt(_ states: [UInt8], winsTies: Bool) -> (outcome: StateJoinOutcome, logged: [UInt8]) {
+            var adopted = ByteBuffer()
+            let outcome = states.withView {
+                KeyStates($0).adopt(in: bench.partition, adopted: &adopted, bench.context) { place, own, theirs in
+                    winsTies && CellTie(at: place, own: own, theirs: theirs, unixMilliseconds: start) != nil
+                }
             }
-            if case .joined(let count) = outcome { adopted += count } else { adopted -= 100 }
+            return (outcome, adopted.array)
         }
-        #expect(adopted == 3)
+        #expect(adopt(states, winsTies: false).outcome == .joined(keysChanged: 0))
+        let (outcome, logged) = adopt(states, winsTies: true)
+        #expect(outcome == .joined(keysChanged: 3))
+        // A snapshot may have the damage, and the log then repairs it again.
+        _ = bench.partition.pointee.corrupt(database: 0, key: ByteView("key7"), &bench.context.pointee)
+        _ = logged.withView { KeyStates($0).replay(in: bench.partition, bench.context) }
         let mended = nodes[..<2].map { $0.partition.pointee.digest(before: start + 1000, key: key) }
         #expect(mended[0] == mended[1])
-        for length in 0..<states[0].count {
-            let bench = nodes[0].bench
-            _ = Array(states[0][..<length]).withView {
-                KeyStates($0).adopt(in: bench.partition, key: key, bench.context)
-            }
-        }
+        for length in 0..<states.count { _ = adopt(Array(states[..<length]), winsTies: true) }
     }
 }
 

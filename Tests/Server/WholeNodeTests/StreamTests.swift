@@ -142,8 +142,8 @@ extension SimulatedCluster {
         }
     }
 
-    @Test("A damaged key is repaired while both nodes write its slot, and no busy key is reported") func busyRepair() {
-        simulate(Layout(regions: [1, 1], fsync: "everysec", options: ["repair-interval=1"])) { cluster in
+    @Test("A damaged key is repaired while two nodes write its slot, and no busy key is reported") func busyRepair() {
+        simulate(Layout(regions: [1, 1, 1], fsync: "everysec", options: ["repair-interval=1"])) { cluster in
             cluster.expectedErrors = ["the same writes: {s}damaged. Repairing"]
             cluster.ask(cluster[1], "SET {s}damaged good")
             cluster.writing(at: 1, everyMilliseconds: 10, { ["INCR {s}n", "SET {s}k\($0 % 7) \($0)"] }) {
@@ -153,8 +153,7 @@ extension SimulatedCluster {
                     cluster.expect(0..<1500 ~= age, "the oldest comparison is \(age) ms old")
                     cluster.ask(cluster[2], "A2.DEBUG CORRUPT {s}damaged")
                     cluster.wait(milliseconds: 6000) {
-                        let values = [1, 2].map { cluster.ask(cluster[$0], "GET {s}damaged") }
-                        return values[0] == values[1] ? nil : "the key is not repaired"
+                        cluster.ask(cluster[2], "GET {s}damaged").text == "good" ? nil : "the key is not repaired"
                     }
                 }
             }

@@ -2,7 +2,7 @@
 ///
 /// The downstream requests the digests of all partitions. Unless one is equal under equal version vectors, it requests
 /// the sums of the partition's buckets, then the keys of those that differ, and then exchanges the states of the
-/// differing keys. The later state wins on both sides.
+/// differing keys. The later state wins on both sides, and `Disputes` decides between states with equal stamps.
 ///
 /// Writes go on meanwhile, and the downstream notes their keys (`WrittenKeys`). The upstream surveys once it has all
 /// that the downstream had at the start, and the downstream once it has all that the upstream had at the end. So both
@@ -12,19 +12,16 @@
 /// Each step needs a `PartitionSurvey`, which `SurveyScheduler` runs in slices.
 import A2Backlog
 import A2Base
+import A2CRDT
 import A2Execution
 import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2PeerWire
 
-/// A range costs four bytes, and its cells if it differs.
-private let cellsPerRange = 64
-private let cellsOfWholeKeyMax = 256
-
 extension Int64 {
     /// Both sides exclude keys about to expire. Rounded to whole minutes, so that sums can be cached for a while.
-    fileprivate var nearFutureMinute: Int64 { (self / 60_000 + 2) * 60_000 }
+    var nearFutureMinute: Int64 { (self / 60_000 + 2) * 60_000 }
 }
 
 /// The version vectors of a partition that was written this recently will hardly be equal, so it gets no total.
@@ -49,9 +46,10 @@ private struct RoundAnswers {
 final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.digestRequest, .digestReply, .keyStatesRequest, .keyStates]
-    private let replicator: Replicator<Locking>
-    private var surveys = SurveyScheduler()
-    private var comparisons = KeyComparisons()
+    let replicator: Replicator<Locking>
+    var surveys = SurveyScheduler()
+    var comparisons = KeyComparisons()
+    var disputes = Disputes()
     /// By link number: when the next round is due, and whether the last is paced. Looked up, never iterated.
     private var rounds: [Int: (dueMilliseconds: Int64, isPaced: Bool)] = [:]
 
@@ -63,7 +61,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     private var settleMilliseconds: Int64 { replicator.stability.settleCut.unixMilliseconds }
 
     /// Only confirmed holders compare a partition. A leaving one must pass nothing on.
-    private func compares(_ partition: Int) -> Bool {
+    func compares(_ partition: Int) -> Bool {
         network.holdings.own.confirmed.contains(partition) && !node.parked.contains(partition)
     }
 
@@ -73,7 +71,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         case .digestReply(0, let body) where !link.isUpstream: receiveTotals(link, body)
         case .digestReply(let request, let body) where !link.isUpstream: receiveAnswer(to: request, body, link, now)
         case .keyStatesRequest(let request, let partition, let keys) where link.isUpstream:
-            let names = keys.map { (database: Int($0.database), name: $0.name.array) }
+            let names = keys.map { DatabaseKey(database: Int($0.database), key: $0.name.array) }
             sendKeyStates(names, partition, request: request, link)
         case .keyStates(_, let body): receiveKeyStates(link, body, now)
         default: network.reject(message, link)
@@ -86,12 +84,14 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
             surveys.removeAll(link: link.number)
             comparisons.removeAll(link: link.number)
             rounds[link.number] = nil
+            if let peer = link.peer, !link.isUpstream { disputes.removeVotes(of: peer.node) }
         case .membersDeparted(let gone) where !gone.isEmpty: comparisons.forgetAges()
         case .planChanged, .startedOver: comparisons.forgetAges()
         case .heartbeatDue:
             let (age, areAllCompared) = comparisons.oldestAge(among: network.holdings.own.confirmed, now)
             network.counters.uncomparedMilliseconds = age
             network.counters.oldestComparisonMilliseconds = areAllCompared ? age : nil
+            network.counters.disputes = disputes.report(among: network.holdings.own.confirmed, holderCount: voterCount)
         default: break
         }
     }
@@ -130,7 +130,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     private func advanceComparisons(hasCredit: Bool, _ now: Moment) {
         let partitions = node.partitions
         comparisons.running.removeAll { comparison in
-            guard comparison.questions.isEmpty || comparison.deadlineMilliseconds <= now.monotonicMilliseconds else {
+            guard comparison.isFinished || comparison.deadlineMilliseconds <= now.monotonicMilliseconds else {
                 return false
             }
             let index = comparison.partition
@@ -152,17 +152,17 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
 
     /// An expiry time that both sides can evaluate. Keys that expired up to the settle cut may have been reclaimed on
     /// either side, and the requester's clock, which may be minutes behind, does not reflect that.
-    private func comparable(_ asked: Int64) -> Int64 {
+    func comparable(_ asked: Int64) -> Int64 {
         max(asked, settleMilliseconds.nearFutureMinute)
     }
 
-    private func request(_ level: DigestRequest.Level, _ now: Moment) -> DigestRequest {
+    func request(_ level: DigestRequest.Level, _ now: Moment) -> DigestRequest {
         DigestRequest(
             request: surveys.makeRequestNumber(),
             expiryUnixMilliseconds: comparable(now.unixMilliseconds.nearFutureMinute), level: level)
     }
 
-    private func ask(_ level: DigestRequest.Level, in comparison: Int, _ link: PeerLink, _ now: Moment) {
+    func ask(_ level: DigestRequest.Level, in comparison: Int, _ link: PeerLink, _ now: Moment) {
         var request = request(level, now)
         request.versions = comparisons.running[comparison].versions
         comparisons.running[comparison].questions.append((request.request, level, false))
@@ -220,7 +220,10 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         case .round: break
         case .answer(let request, let level): answer(request, level, with: job, link)
         case .compareTotal(let versions, let sum):
-            guard job.survey.digest.versions == versions, job.survey.digest.sum == sum else {
+            // A peer that agrees with this node has a vote in its disputes too.
+            guard job.survey.digest.versions == versions, job.survey.digest.sum == sum,
+                disputes.keys(in: job.partition).isEmpty
+            else {
                 return compareByBuckets(job.partition, link)
             }
             comparisons.noteCompared(job.partition, now)
@@ -249,7 +252,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
 
     // MARK: answering
 
-    private func answer(_ request: DigestRequest, _ link: PeerLink, _ now: Moment) {
+    func answer(_ request: DigestRequest, _ link: PeerLink, _ now: Moment) {
         let partition: Int
         switch request.level {
         case .partitions(let isPaced):
@@ -280,7 +283,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         let found = job.survey
         let versions = isCurrent(job) ? found.finalVersions : nil
         if case .ranges(let ranges) = level, !ranges.wanted.isEmpty {
-            guard versions != nil else { return }
+            guard versions != nil, !breaksTiesBlindly(link) else { return }
             let output = link.bulk.waiting
             let mark = output.pointee.beginReply(.keyStates, request: 0)
             output.pointee.append(varint: job.partition)
@@ -299,18 +302,6 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
                 output.append(littleEndian: key.fingerprint)
             }
         }
-    }
-
-    private func sendKeyStates(
-        _ names: [(database: Int, name: [UInt8])], _ partition: Int, request: UInt64, _ link: PeerLink
-    ) {
-        guard compares(partition) else { return }
-        let output = link.bulk.waiting
-        let mark = output.pointee.beginReply(.keyStates, request: request)
-        output.pointee.append(varint: partition)
-        replicator.executor.writeKeyStates(partition, names, into: &output.pointee)
-        output.pointee.endMessage(mark)
-        link.bulk.tellsUpTo = node.backlog.end
     }
 
     // MARK: comparing
@@ -374,7 +365,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         switch level {
         case _ where !reader.isValid, .partitions: break
         case .buckets(_, let count, let salt, []):
-            let busy = Set(written.map(buckets.bucket))
+            let busy = Set(written.map(buckets.bucket(ofHash:)))
             if !busy.isEmpty { probe("a partition is compared while it is written") }
             comparisons.note(writtenKeys: written.count, in: partition)
             if busy.count > count / 2 {
@@ -382,103 +373,22 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
             } else {
                 comparisons.noteCompared(partition, now)
             }
-            let wanted = differing.filter { !busy.contains($0) }
+            let disputed = disputes.keys(in: partition).map { $0.key.withView(buckets.bucket(of:)) }
+            let wanted = Set(differing.filter { !busy.contains($0) } + disputed).sorted()
             guard !wanted.isEmpty else { break }
             ask(.buckets(partition: partition, count: count, salt: salt, wanted: wanted), in: comparison, link, now)
-        case .buckets:
-            let names = differingKeys(job.survey.keys, &reader).filter { !isWritten($0.name) }
-            for ranges in repair(names, job, link) { ask(.ranges(ranges), in: comparison, link, now) }
+        case .buckets(_, _, _, let wanted):
+            let keys = ComparedKeys(own: job.survey.keys, theirs: &reader, buckets: wanted)
+            if reader.isValid { repair(keys, in: comparison, isWritten: isWritten, link, now) }
         case .ranges(var ranges):
             ranges.wanted = differing
             guard !differing.isEmpty, !isWritten(ranges.key) else { break }
             let request = request(.ranges(ranges), now)
             link.send(.digestRequest(request))
+            comparisons.running[comparison].awaitedStateCount += 1
             answer(request, link, now)
         }
         if !reader.isValid { network.fail(link, "a malformed digest") }
-    }
-
-    private func differingKeys(_ here: [KeyDigest], _ reader: inout ByteReader) -> [DatabaseKeyName] {
-        var byName: [DatabaseKeyName: UInt128] = [:]
-        for key in here { byName[DatabaseKeyName(database: key.database, name: key.name)] = key.fingerprint }
-        var differing: [DatabaseKeyName] = []
-        while reader.isValid, !reader.isAtEnd {
-            let database = Int(reader.byte())
-            let name = DatabaseKeyName(database: database, name: reader.lengthPrefixed().array)
-            let fingerprint = reader.littleEndian(UInt128.self)
-            if database >= Limits.storedDatabases { reader.fail() }
-            guard reader.isValid else { return [] }
-            if byName.removeValue(forKey: name) != fingerprint { differing.append(name) }
-        }
-        // The peer lacks the keys that it did not list.
-        for key in here {
-            let name = DatabaseKeyName(database: key.database, name: key.name)
-            if byName[name] != nil { differing.append(name) }
-        }
-        return differing
-    }
-
-    /// Exchanges the states of small keys, and returns the ranges in which to compare the large ones.
-    private func repair(_ names: [DatabaseKeyName], _ job: SurveyScheduler.Job, _ link: PeerLink) -> [DigestRequest
-        .Ranges]
-    {
-        guard !names.isEmpty else { return [] }
-        var differing = names
-        var large: [DigestRequest.Ranges] = []
-        probe("digests reveal differing keys")
-        report(differing, job.partition, link)
-        for key in job.survey.keys where key.cellCount > cellsOfWholeKeyMax {
-            guard let index = differing.firstIndex(of: DatabaseKeyName(database: key.database, name: key.name)) else {
-                continue
-            }
-            differing.remove(at: index)
-            let count = min(key.cellCount / cellsPerRange, DigestRequest.Ranges.countMax)
-            large.append(.init(database: UInt8(key.database), key: key.name, count: count))
-        }
-        if !differing.isEmpty { exchange(differing, job.partition, link) }
-        return large
-    }
-
-    private func report(_ names: [DatabaseKeyName], _ partition: Int, _ link: PeerLink) {
-        network.counters.divergedKeys &+= UInt64(names.count)
-        let shown = names.prefix(5).map { String(decoding: $0.name, as: UTF8.self) }.joined(separator: ", ")
-        if let peer = link.peer {
-            log(
-                .error,
-                "\(names.count) keys of partition \(partition) differ from \(peer.logName) although both have applied "
-                    + "the same writes: \(shown)\(names.count > 5 ? ", …" : ""). Repairing them; please report this")
-        }
-    }
-
-    /// Sends our states of keys that differ, and asks for the peer's.
-    private func exchange(_ names: [DatabaseKeyName], _ partition: Int, _ link: PeerLink) {
-        let request = surveys.makeRequestNumber()
-        let output = link.bulk.waiting
-        let mark = output.pointee.beginKeyStatesRequest(request: request, partition: partition)
-        for name in names {
-            name.name.withView { output.pointee.appendKeyName(database: UInt8(name.database), $0) }
-        }
-        output.pointee.endMessage(mark)
-        sendKeyStates(names.map { (database: $0.database, name: $0.name) }, partition, request: request, link)
-    }
-
-    private func receiveKeyStates(_ link: PeerLink, _ body: ByteView, _ now: Moment) {
-        var reader = ByteReader(body)
-        let partition = Int(truncatingIfNeeded: reader.varint())
-        guard reader.isValid, 0..<Slots.partitionCount ~= partition else {
-            return network.fail(link, "malformed key states")
-        }
-        guard compares(partition) else { return }
-        let outcome = replicator.executor.adoptKeyStates(
-            partition, reader.view(reader.remaining), limit: network.latestFollowed(now), key: clusterKey)
-        switch outcome {
-        case .joined(let adopted):
-            network.counters.keysRepaired &+= UInt64(adopted)
-            if let peer = link.peer { network.change(peer.replica) { $0.keysRepaired &+= UInt64(adopted) } }
-        // The next comparison finds them again.
-        case .ahead: network.counters.framesAhead &+= 1
-        case .malformed, .unknownVersion: network.fail(link, "malformed key states")
-        }
     }
 }
 
@@ -497,9 +407,4 @@ extension DigestRequest.Level {
 
 extension DigestRequest.Ranges {
     fileprivate var partition: Int { key.withView { Slots.partition(of: $0) } }
-}
-
-private struct DatabaseKeyName: Hashable {
-    let database: Int
-    let name: [UInt8]
 }

@@ -1,5 +1,6 @@
 /// The partitions that are compared bucket by bucket, or wait for that, and the age of each one's last comparison.
 import A2Base
+import A2CRDT
 import A2Keyspace
 import A2Membership
 import A2PeerWire
@@ -14,6 +15,11 @@ struct KeyComparisons {
         var deadlineMilliseconds: Int64
         /// The requests whose answers have not been compared. `isAnswered` keeps a peer from causing a second survey.
         var questions: [(request: UInt64, level: DigestRequest.Level, isAnswered: Bool)] = []
+        /// The keys in which the peer's copy wins a tie, and the messages with its states that are still to come.
+        var lostKeys: Set<DatabaseKey> = []
+        var awaitedStateCount = 0
+
+        var isFinished: Bool { questions.isEmpty && awaitedStateCount == 0 }
     }
 
     private struct History {
@@ -65,10 +71,22 @@ struct KeyComparisons {
         return nil
     }
 
+    /// Returns the comparison that has asked for a message of states, if there is one.
+    mutating func noteStates(of partition: Int, link: Int) -> Running? {
+        guard let index = running.firstIndex(where: { $0.link == link && $0.partition == partition }),
+            running[index].awaitedStateCount > 0
+        else { return nil }
+        running[index].awaitedStateCount -= 1
+        return running[index]
+    }
+
     mutating func removeAll(link: Int) {
         listed[link] = nil
         waiting.removeAll { $0.link == link }
-        for index in running.indices where running[index].link == link { running[index].questions = [] }
+        for index in running.indices where running[index].link == link {
+            running[index].questions = []
+            running[index].awaitedStateCount = 0
+        }
     }
 
     mutating func note(writtenKeys: Int, in partition: Int) {

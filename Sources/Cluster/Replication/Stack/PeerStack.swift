@@ -138,6 +138,7 @@ public final class PeerStack<Locking: PartitionLocking> {
             for link in network.downstreams where number == nil || link.peer?.node == number {
                 antiEntropy.startComparison(link, isPaced: false, now)
             }
+        case .takeCopy(let number, let key): antiEntropy.takeCopy(of: number, for: key)
         case .link(let number, let policy): network.setPolicy(number, policy, now)
         case .expel(let number, let isForced, let isDead):
             if isDead { network.noteOff(number) }

@@ -2,8 +2,7 @@
 ///
 ///     states   = version(1) settleCut(8) entry …     entries as `StateExport` writes them
 ///
-/// Version vectors cannot decide here. The state with the later last record wins, and on a tie the one with the larger
-/// fingerprint, so both sides converge.
+/// Version vectors cannot decide here. The state with the later last record wins, and the caller decides a tie.
 import A2Base
 import A2CRDT
 
@@ -25,9 +24,7 @@ public struct KeyStates {
     public static func write(
         _ keys: [(database: Int, name: [UInt8])], of partition: borrowing Partition, into out: inout ByteBuffer
     ) {
-        out.forgetLastPlace()
-        out.append(StateExport.version)
-        out.append(littleEndian: partition.settleCut.rawValue)
+        writeHead(settleCut: partition.settleCut, into: &out)
         for (database, name) in keys where database >= 0 && database < partition.databaseCount {
             name.withView { name in
                 _ = partition.values(database, name, partition.hash(of: name)).first { entry in
@@ -58,45 +55,51 @@ public struct KeyStates {
         }
     }
 
-    /// Stores the states that win. `limit`: as in `Partition.joinState`.
+    /// Stores the states that win, and writes these to `adopted` in the same form. `limit`: as in `Partition.joinState`.
     public func adopt(
-        in partition: UnsafeMutablePointer<Partition>, limit: Stamp = .distantFuture, key: (UInt64, UInt64),
-        _ context: UnsafeMutablePointer<ExecutionContext>
+        in partition: UnsafeMutablePointer<Partition>, limit: Stamp = .distantFuture, adopted: inout ByteBuffer,
+        _ context: UnsafeMutablePointer<ExecutionContext>,
+        winsTie: (CellPlace, _ own: KeyState, _ theirs: KeyState) -> Bool
     ) -> StateJoinOutcome {
         precondition(partition.pointee.draftStamp.isZero, "states arrived while a frame is being drafted")
         guard version == StateExport.version else { return bytes.isEmpty ? .malformed : .unknownVersion(version) }
         let databases = partition.pointee.databaseCount
         var check = self
         var cells = self
-        var adopted = 0
+        var adoptedCount = 0
         while check.next(databases: databases) != nil {}
         guard check.reader.isValid else { return .malformed }
         if check.reader.latestStamp > limit { return .ahead(check.reader.latestStamp) }
+        Self.writeHead(settleCut: settledUpTo, into: &adopted)
         while let (place, theirs) = cells.next(databases: databases) {
             partition.pointee.causal.clock.observe(theirs.modified)
             let handle = partition.handle(place, context)
-            guard theirs.wins(against: handle.state, at: place, key) else { continue }
+            let own = handle.state
+            let isTie = theirs.modified == own.modified && theirs != own
+            guard isTie ? winsTie(place, own, theirs) : theirs.modified > own.modified else { continue }
             handle.become(theirs)
             partition.pointee.causal.noteSeen(theirs.latestParts { _ in true })
-            adopted += 1
+            StateEntry.general(place, theirs).encode(to: &adopted)
+            adoptedCount += 1
         }
         partition.pointee.settleTouched(partition.pointee.versions.stamps.max() ?? .zero)
-        if adopted > 0 { partition.pointee.digestCache.invalidate() }
-        return .joined(keysChanged: adopted)
+        if adoptedCount > 0 { partition.pointee.digestCache.invalidate() }
+        return .joined(keysChanged: adoptedCount)
     }
-}
 
-extension KeyState {
-    fileprivate func wins(against other: KeyState, at place: CellPlace, _ key: (UInt64, UInt64)) -> Bool {
-        if modified != other.modified { return modified > other.modified }
-        let own = fingerprint(place, at: .min, key: key) ?? 0
-        let others = other.fingerprint(place, at: .min, key: key) ?? 0
-        if own != others { return own > others }
-        // States that look the same now may differ once a deadline has passed.
-        var ownBytes = ByteBuffer()
-        var otherBytes = ByteBuffer()
-        named().encode(to: &ownBytes)
-        other.named().encode(to: &otherBytes)
-        return otherBytes.view < ownBytes.view
+    /// Stores states from the log, which have won before. A snapshot may already show a cell with further writes.
+    public func replay(
+        in partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>
+    ) -> StateJoinOutcome {
+        var adopted = ByteBuffer()
+        return adopt(in: partition, adopted: &adopted, context) { _, own, logged in
+            logged.latestParts { _ in true }.covers(own.latestParts { _ in true })
+        }
+    }
+
+    private static func writeHead(settleCut: Stamp, into out: inout ByteBuffer) {
+        out.forgetLastPlace()
+        out.append(StateExport.version)
+        out.append(littleEndian: settleCut.rawValue)
     }
 }

@@ -15,7 +15,7 @@ public struct KeyBuckets {
 
     public func hash(of name: ByteView) -> UInt64 { keyHash(name, seed: salt) }
     public func bucket(ofHash hash: UInt64) -> Int { Int(hash % UInt64(count)) }
-    func bucket(of name: ByteView) -> Int { bucket(ofHash: hash(of: name)) }
+    public func bucket(of name: ByteView) -> Int { bucket(ofHash: hash(of: name)) }
 }
 
 final class WrittenKeys {

@@ -57,7 +57,8 @@ let peerCommands: [Command] = [
         since: "0.9.0", group: "a2",
         complexity:
             "O(1) for the reply. The comparison runs in the background, in O(N) for N keys and elements in the partitions that changed since the last one.",
-        conflict: "if a key differs, both nodes keep the later write", handler: sync),
+        conflict: "if a key differs, the later write wins, or else the value that a majority of the holders has",
+        handler: sync),
     Command(
         name: "A2.DEBUG", arity: -2, flags: .protected,
         summary: "Groups the subcommands that inject faults, for tests.",

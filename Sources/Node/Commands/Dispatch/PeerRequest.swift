@@ -1,11 +1,14 @@
 /// Requests from clients and from the server to the peer thread.
 import A2Base
+import A2CRDT
 import A2NodeState
 import A2PeerWire
 
 public enum PeerRequest: Sendable, Equatable {
     /// A2.SYNC: compare all data now, with one node or with all.
     case sync(node: UInt8?)
+    /// A2.DISPUTES TAKE: decide one disputed key, or all, in favour of a node.
+    indirect case takeCopy(node: UInt8, key: DatabaseKey?)
     /// A2.LINK: set the policy for the links with a node.
     case link(node: UInt8, LinkPolicy)
     /// Expel a member. Forced: without asking the others. Dead: it is known to be stopped.
@@ -32,7 +35,7 @@ public enum PeerRequest: Sendable, Equatable {
     public var repliesWhenDone: Bool {
         switch self {
         case .leave, .expel, .retire, .admit, .raiseFormatLevel: true
-        case .sync, .link, .place, .trust, .initialize, .handOver, .goodbye: false
+        case .sync, .takeCopy, .link, .place, .trust, .initialize, .handOver, .goodbye: false
         }
     }
 }

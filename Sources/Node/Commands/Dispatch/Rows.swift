@@ -44,6 +44,7 @@ public struct Command: Sendable {
         diagnosticCommands, profilingCommands, memoryCommands, configurationCommands, infoCommands, debugCommands,
         accessCommands,
         a2Commands, historyCommands, healthCommands, conflictCommands, tokenCommands, digestCommands, peerCommands,
+        disputeCommands,
         formatCommands, placementCommands,
         invitationCommands, recordCommands,
         clusterCommands, metricsCommands,

@@ -1,7 +1,9 @@
 /// The findings about a node's peers: links, lag, and differences.
 import A2Backlog
 import A2Base
+import A2CRDT
 import A2Health
+import A2Keyspace
 import A2Membership
 import A2NodeState
 
@@ -115,15 +117,38 @@ let replicationRules: [FindingRule] = [
         nextStep: "its log names both clusters, and explains how to copy the keys"
     ) { .when($0.recent[.clusterConflicts] > 0, "a node with another cluster id contacts it") },
     FindingRule(
+        code: "keys-disputed", severity: .critical, timing: .after(seconds: 3),
+        meaning:
+            "Copies of a key differ although they have the same writes, and no value has a majority of the holders. Nothing was changed.",
+        nextStep:
+            "compare the values with A2.DISPUTES LIST, and run A2.DISPUTES TAKE on the node that has the wrong ones",
+        check: disputedKeys),
+    FindingRule(
         code: "keys-diverged", severity: .warning, timing: .lingering(seconds: 600),
-        meaning: "Keys differed between nodes that had the same writes. They have been repaired.",
+        meaning:
+            "Keys differed between nodes that had the same writes. They are repaired, unless keys-disputed is reported too.",
         nextStep: "this is a bug or faulty memory: please send the output of a2 report to the maintainers"
-    ) { .when($0.recent[.divergedKeys] > 0, "it has repaired " + countText($0.recent[.divergedKeys], "diverged key")) },
+    ) { .when($0.recent[.divergedKeys] > 0, "it has found " + countText($0.recent[.divergedKeys], "diverged key")) },
     FindingRule(
         code: "settings-differ", severity: .notice, isShared: true,
         meaning: "The nodes differ in their version, or in an option that clients depend on, such as fsync.",
         nextStep: "unless a change is being rolled out, give all nodes the same value", check: differingSettings),
 ]
+
+@Sendable
+private func disputedKeys(_ facts: HealthFacts) -> [Observation] {
+    let disputes = facts.cluster.disputes
+    guard let first = disputes.differences.first else { return [] }
+    let other = facts.peers.first { $0.node == first.node }?.name ?? "node \(first.node)"
+    return [
+        Observation(
+            evidence:
+                "its copy of \(countText(disputes.keyCount, "key")) differs from that of \(other), and no majority decides",
+            nextStep: "see both values with A2.DISPUTES LIST on \(facts.name). If \(other) has the right ones, run "
+                + "A2.DISPUTES TAKE \(first.node) on \(facts.name)",
+            key: first.tie.key.key)
+    ]
+}
 
 extension ClusterReport.Peer {
     fileprivate var isInTouch: Bool { outgoing == "up" && incoming != "down" && !isSuspected }

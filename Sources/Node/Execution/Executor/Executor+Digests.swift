@@ -1,6 +1,7 @@
 /// Anti-entropy: digests of a partition's data, and the states of single keys that differ.
 import A2Backlog
 import A2Base
+import A2CRDT
 import A2Commands
 import A2Keyspace
 import A2NodeState
@@ -19,15 +20,18 @@ extension Executor {
         KeyStates.write(keys, of: partitions[partition].pointee, into: &output)
     }
 
-    /// Adopts the states that win.
+    /// Adopts and logs the states that win. `winsTie` runs while the partition is locked.
     public mutating func adoptKeyStates(
-        _ partition: Int, _ states: ByteView, limit: Stamp, key: (UInt64, UInt64)
+        _ partition: Int, _ states: ByteView, limit: Stamp,
+        winsTie: (CellPlace, _ own: KeyState, _ theirs: KeyState) -> Bool
     ) -> StateJoinOutcome {
         Self.reserving(node.backlog.log, upTo: limit) { limit in
             locking.acquire(partition)
             defer { locking.release(partition) }
-            let outcome = KeyStates(states).adopt(in: partitions[partition], limit: limit, key: key, context)
-            if case .joined(let count) = outcome, count > 0 { enterKeyStates(partition, states) }
+            var adopted = ByteBuffer()
+            let outcome = KeyStates(states).adopt(
+                in: partitions[partition], limit: limit, adopted: &adopted, context, winsTie: winsTie)
+            if case .joined(let count) = outcome, count > 0 { enterKeyStates(partition, adopted.view) }
             tellListeners()
             return outcome
         }

@@ -35,7 +35,6 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     private let context: UnsafeMutablePointer<ExecutionContext>
     private let node: Node
     private let partitions: PartitionArray
-    private let clusterKey: (UInt64, UInt64)
     /// This replayer owns every `shareCount`th partition from `share` up to, but excluding, `shareEnd`.
     private let share: Int
     private let shareCount: Int
@@ -53,7 +52,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
 
     /// `countsOthers`: the node had met peers before the snapshot, or there is no snapshot.
     public init(
-        node: Node, cluster: String, share: Int, of shareCount: Int, below shareEnd: Int = Slots.partitionCount,
+        node: Node, share: Int, of shareCount: Int, below shareEnd: Int = Slots.partitionCount,
         countsOthers: Bool, nowMilliseconds: Int64
     ) {
         self.node = node
@@ -62,7 +61,6 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         self.shareCount = shareCount
         self.shareEnd = shareEnd
         replica = node.replica
-        clusterKey = Array(cluster.utf8).withView { Fingerprint.key(named: $0) }
         context = .allocate(capacity: 1)
         context.initialize(to: ExecutionContext(random: SeededRandom(seed: 1)))
         context.pointee.audience.followedDatabases = node.listeners.audience.followedDatabases
@@ -159,7 +157,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
             if isOwn(partition) { finishState(of: partition) }
         case .keyStates(let partition, let states):
             guard isReplayed(partition) else { return }
-            try check(KeyStates(states).adopt(in: partitions[partition], key: clusterKey, context))
+            try check(KeyStates(states).replay(in: partitions[partition], context))
         case .event(let event): replay(event)
         }
     }

@@ -129,6 +129,7 @@ public struct ClusterReport: Sendable {
     public var bytesServedFromLog: UInt64 = 0
     public var keysRepaired: UInt64 = 0
     public var divergedKeys: UInt64 = 0
+    public var disputes = DisputeReport()
     public var digestRounds: UInt64 = 0
     /// The longest time for which a partition has not been compared with a peer; nil until each has been.
     public var oldestComparisonMilliseconds: Int64?

@@ -158,7 +158,7 @@ final class Store: Sendable {
         }
         let origin = try origin(of: found.start)
         let loader = StoreLoader(
-            node: shared.node, cluster: settings.text(.cluster), snapshot: found.start.snapshot, log: found.log,
+            node: shared.node, snapshot: found.start.snapshot, log: found.log,
             start: found.start.from, origin: origin, replica: replica,
             leaseMilliseconds: Int64(identity.leaseUnixMilliseconds))
         let load = try loader.load(threads: Thread.coreCount, nowMilliseconds: SystemClock.wallMilliseconds)

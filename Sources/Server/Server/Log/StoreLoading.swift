@@ -18,7 +18,6 @@ struct StoreLoad: Sendable {
 
 struct StoreLoader {
     let node: Node
-    let cluster: String
     let snapshot: SnapshotReader?
     let log: RecoveredLog
     /// The log position at which replay starts.
@@ -61,7 +60,7 @@ struct StoreLoader {
 
     private func loadShare(_ share: Int, of count: Int, _ now: Int64) throws(StoreFailure) -> StoreLoad {
         var replayer = LogReplayer<PartitionLocks>(
-            node: node, cluster: cluster, share: share, of: count, countsOthers: origin?.countsOthers ?? false,
+            node: node, share: share, of: count, countsOthers: origin?.countsOthers ?? false,
             nowMilliseconds: now)
         if let origin { replayer.hold(origin.holding) }
         if let snapshot { try reload(snapshot, replayer: &replayer, share: share, count: count) }

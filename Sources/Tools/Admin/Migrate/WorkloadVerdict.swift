@@ -1,6 +1,7 @@
 /// Decides which uses of keys would go wrong after the switch, and which strong keyspaces prevent that.
 import A2Commands
 import A2NodeState
+import A2RESP
 import A2RESPClient
 
 struct WorkloadVerdict {

@@ -1,5 +1,6 @@
 /// The loads of `--workload`: what common applications send, in commands that Redis 6.2 has too.
 import A2LoadGenerator
+import A2RESP
 import A2RESPClient
 
 struct ApplicationWorkload: Sendable {

@@ -2,6 +2,7 @@
 import A2Base
 import A2OS
 import A2Options
+import A2RESP
 import A2RESPClient
 
 final class KeyBrowser: FullScreenView {

@@ -1,5 +1,6 @@
 /// Tab completions and the hint after the line, as pure functions of the line.
 import A2Options
+import A2RESP
 import A2RESPClient
 
 struct Completion: Equatable {

@@ -1,6 +1,7 @@
 /// Completes the word at the cursor, with Tab or by selecting from the menu with the arrows.
 import A2CEdit
 import A2OS
+import A2RESP
 import A2RESPClient
 
 enum MenuWalk: Equatable {

@@ -1,4 +1,5 @@
 /// The word positions in a possibly unfinished line, for colouring and for finding a pipe or an open quote.
+import A2RESP
 import A2RESPClient
 
 struct LineWords {

@@ -1,5 +1,6 @@
 /// Measures text in terminal columns and makes it fit, for all views.
 import A2Base
+import A2RESP
 import A2RESPClient
 
 enum ViewText {

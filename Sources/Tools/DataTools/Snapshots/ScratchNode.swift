@@ -24,7 +24,6 @@ final class ScratchNode {
     /// The node's identity when the snapshot began.
     let origin: SnapshotOrigin
     private let snapshot: SnapshotReader?
-    private let cluster: String
     private var settings = Settings()
     private let memory: UnsafeMutableRawPointer
     private let backlogMemory: UnsafeMutableRawPointer
@@ -39,7 +38,6 @@ final class ScratchNode {
             throw .corrupt("the identity names no node")
         }
         self.snapshot = snapshot
-        cluster = identity.clusterName
         var origin =
             snapshot.flatMap { SnapshotDescription.origin($0.footer) }
             ?? SnapshotOrigin(replica: Replica(node: node), countsOthers: false)
@@ -93,7 +91,7 @@ final class ScratchNode {
             replica: origin.replica, commands: .shared, databaseCount: Limits.storedDatabases, partitions: partitions,
             backlog: Backlog(capacity: Self.backlogBytes, memory: backlogMemory), statistics: [], settings: settings)
         var replayer = LogReplayer<Undisturbed>(
-            node: node, cluster: cluster, share: range.lowerBound, of: 1, below: range.upperBound,
+            node: node, share: range.lowerBound, of: 1, below: range.upperBound,
             countsOthers: origin.countsOthers, nowMilliseconds: nowMilliseconds)
         guard let snapshot else { return replayer }
         replayer.hold(origin.holding)

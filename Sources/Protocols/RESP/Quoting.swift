@@ -1,5 +1,4 @@
 /// Splitting and quoting of command lines, compatible with redis-cli.
-import A2RESP
 
 public enum Quoting {
     /// Splits as redis-cli does: "…" with \n \r \t \b \a \xHH, '…' with \'. Nil when a quote stays open or a letter

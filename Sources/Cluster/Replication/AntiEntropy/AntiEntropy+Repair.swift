@@ -1,0 +1,178 @@
+/// The last step of anti-entropy: counts the peer's votes on the keys that differ, and exchanges their states.
+import A2Backlog
+import A2Base
+import A2CRDT
+import A2Execution
+import A2Health
+import A2Keyspace
+import A2Membership
+import A2NodeState
+import A2PeerWire
+
+/// A range costs four bytes, and its cells if it differs.
+private let cellsPerRange = 64
+private let cellsOfWholeKeyMax = 256
+
+/// The keys that this node and a peer have in some buckets of a partition.
+struct ComparedKeys {
+    let buckets: Set<Int>
+    /// Looked up, never iterated.
+    private(set) var own: [DatabaseKey: KeyDigest] = [:]
+    private(set) var theirs: [DatabaseKey: UInt128] = [:]
+    private(set) var differing: [DatabaseKey] = []
+
+    init(own digests: [KeyDigest], theirs reader: inout ByteReader, buckets: [Int]) {
+        self.buckets = Set(buckets)
+        let ownKeys = digests.map { DatabaseKey(database: $0.database, key: $0.name) }
+        for (key, digest) in zip(ownKeys, digests) { own[key] = digest }
+        while reader.isValid, !reader.isAtEnd {
+            let key = DatabaseKey(database: Int(reader.byte()), key: reader.lengthPrefixed().array)
+            let fingerprint = reader.littleEndian(UInt128.self)
+            if key.database >= Limits.storedDatabases { reader.fail() }
+            theirs[key] = fingerprint
+            if own[key]?.fingerprint != fingerprint { differing.append(key) }
+        }
+        differing += ownKeys.filter { theirs[$0] == nil }
+    }
+}
+
+extension AntiEntropy {
+    /// Release 0.10 takes the state with the larger fingerprint, so it must get none that may be damaged.
+    func breaksTiesBlindly(_ link: PeerLink) -> Bool {
+        link.peer.flatMap { node.health.lastReport(of: $0.replica) }?.settings["version"]?.hasPrefix("0.10.") == true
+    }
+
+    /// The number of nodes that hold the partition, reachable or not. When in doubt a member counts, which can only
+    /// prevent a majority. Nil while a peer runs 0.10, because such nodes may have copied the damage from each other.
+    func voterCount(of partition: Int) -> Int? {
+        guard !network.links.contains(where: { $0.isEstablished && breaksTiesBlindly($0) }) else { return nil }
+        let others = network.members.present.filter {
+            $0.node != nodeID && network.holdings[$0.replica]?[partition].isHeld != false
+        }
+        return 1 + Set(others.map(\.node)).count
+    }
+
+    /// A2.DISPUTES TAKE.
+    func takeCopy(of number: UInt8, for key: DatabaseKey?) {
+        guard let link = network.downstreams.first(where: { $0.peer?.node == number }) else { return }
+        disputes.choose(number, for: key).forEach { comparisons.enqueue($0, link: link.number, isPaced: false) }
+    }
+
+    /// Exchanges the states of small keys, and asks for the ranges of the large ones.
+    func repair(
+        _ keys: ComparedKeys, in comparison: Int, isWritten: ([UInt8]) -> Bool, _ link: PeerLink, _ now: Moment
+    ) {
+        guard let peer = link.peer else { return }
+        let partition = comparisons.running[comparison].partition
+        let buckets = comparisons.running[comparison].buckets
+        let differing = keys.differing.filter { !isWritten($0.key) }
+        let disputed = disputes.keys(in: partition).filter {
+            keys.buckets.contains($0.key.withView(buckets.bucket(of:)))
+        }
+        for key in disputed where isWritten(key.key) { disputes.close(key, in: partition) }
+        let agreed = disputed.filter { keys.own[$0]?.fingerprint == keys.theirs[$0] }
+        let news = (agreed + differing).filter { key in
+            let vote = Disputes.Vote(node: peer.node, fingerprint: keys.theirs[key])
+            return disputes.note(vote, on: key, own: keys.own[key], in: partition)
+        }
+        if !news.isEmpty {
+            report(news, partition, peer)
+            askForVotes(in: partition)
+        }
+        comparisons.running[comparison].lostKeys = Set(
+            disputes.keys(lostTo: peer.node, in: partition, holderCount: voterCount(of: partition)))
+
+        var small: [DatabaseKey] = []
+        for key in differing {
+            guard let cellCount = keys.own[key]?.cellCount, cellCount > cellsOfWholeKeyMax else {
+                small.append(key)
+                continue
+            }
+            let count = min(cellCount / cellsPerRange, DigestRequest.Ranges.countMax)
+            ask(.ranges(.init(database: UInt8(key.database), key: key.key, count: count)), in: comparison, link, now)
+        }
+        guard !small.isEmpty else { return }
+        comparisons.running[comparison].awaitedStateCount += 1
+        exchange(small, partition, link)
+    }
+
+    private func askForVotes(in partition: Int) {
+        for link in network.downstreams where link.receiving.question.theirs?.confirmed.contains(partition) != false {
+            guard let peer = link.peer, disputes.lacksVote(of: peer.node, in: partition) else { continue }
+            comparisons.enqueue(partition, link: link.number, isPaced: false)
+        }
+    }
+
+    private func report(_ keys: [DatabaseKey], _ partition: Int, _ peer: PeerIdentity) {
+        probe("digests reveal differing keys")
+        network.counters.divergedKeys &+= UInt64(keys.count)
+        let shown = keys.prefix(5).map { String(decoding: $0.key, as: UTF8.self) }.joined(separator: ", ")
+        log(
+            .error,
+            "\(keys.count) keys of partition \(partition) differ from \(peer.logName) although both have applied "
+                + "the same writes: \(shown)\(keys.count > 5 ? ", …" : ""). Repairing those that a later write or a "
+                + "majority of the copies decides; A2.DISPUTES LIST shows the others. Please report this")
+    }
+
+    /// Sends our states of keys that differ, and asks for the peer's.
+    private func exchange(_ keys: [DatabaseKey], _ partition: Int, _ link: PeerLink) {
+        let request = surveys.makeRequestNumber()
+        let output = link.bulk.waiting
+        let mark = output.pointee.beginKeyStatesRequest(request: request, partition: partition)
+        for key in keys { key.key.withView { output.pointee.appendKeyName(database: UInt8(key.database), $0) } }
+        output.pointee.endMessage(mark)
+        sendKeyStates(keys, partition, request: request, link)
+    }
+
+    func sendKeyStates(_ keys: [DatabaseKey], _ partition: Int, request: UInt64, _ link: PeerLink) {
+        guard compares(partition), !breaksTiesBlindly(link) else { return }
+        let output = link.bulk.waiting
+        let mark = output.pointee.beginReply(.keyStates, request: request)
+        output.pointee.append(varint: partition)
+        replicator.executor.writeKeyStates(partition, keys.map { ($0.database, $0.key) }, into: &output.pointee)
+        output.pointee.endMessage(mark)
+        link.bulk.tellsUpTo = node.backlog.end
+    }
+
+    func receiveKeyStates(_ link: PeerLink, _ body: ByteView, _ now: Moment) {
+        var reader = ByteReader(body)
+        let partition = Int(truncatingIfNeeded: reader.varint())
+        guard reader.isValid, 0..<Slots.partitionCount ~= partition, let peer = link.peer else {
+            return network.fail(link, "malformed key states")
+        }
+        let comparison = comparisons.noteStates(of: partition, link: link.number)
+        guard compares(partition) else { return }
+        let stored = node.partitions[partition]
+        let expiry = comparable(now.unixMilliseconds.nearFutureMinute)
+        var ties: [CellTie] = []
+        let outcome = replicator.executor.adoptKeyStates(
+            partition, reader.view(reader.remaining), limit: network.latestFollowed(now)
+        ) { place, own, theirs in
+            guard let tie = CellTie(at: place, own: own, theirs: theirs, unixMilliseconds: expiry) else { return false }
+            // The peer's state may lack a write that has arrived here since the votes were compared.
+            if let comparison, comparison.lostKeys.contains(tie.key),
+                stored.pointee.writtenKeyHashes?.contains(comparison.buckets.hash(of: place.key)) == false
+            {
+                return true
+            }
+            if ties.last?.key != tie.key { ties.append(tie) }
+            return false
+        }
+        switch outcome {
+        case .joined(let adopted):
+            network.counters.keysRepaired &+= UInt64(adopted)
+            network.change(peer.replica) { $0.keysRepaired &+= UInt64(adopted) }
+            if comparison != nil { for tie in ties { disputes.note(tie, with: peer.node, in: partition) } }
+            // Another comparison closes the disputes that are repaired now, and opens those that only the peer has seen.
+            let isDue =
+                adopted > 0 && !disputes.keys(in: partition).isEmpty
+                || link.isUpstream && ties.contains { disputes.wouldOpen($0.key, in: partition) }
+            if isDue, let downstream = network.downstream(from: peer.replica) {
+                comparisons.enqueue(partition, link: downstream.number, isPaced: false)
+            }
+        // The next comparison finds them again.
+        case .ahead: network.counters.framesAhead &+= 1
+        case .malformed, .unknownVersion: network.fail(link, "malformed key states")
+        }
+    }
+}
