@@ -11,7 +11,8 @@ import Testing
         conflict: StaticString = "", parent: String? = nil
     ) -> Int {
         let row = Command(
-            name: "X", arity: arity, flags: flags, arguments: arguments, summary: summary, since: since, group: group,
+            name: "X", arity: arity, impact: .writes, flags: flags, arguments: arguments, summary: summary,
+            since: since, group: group,
             conflict: conflict)
         return CommandRules.problems(of: CommandRow(row.spec, parent: parent)).count
     }
@@ -57,7 +58,8 @@ import Testing
     @Test("Repeated names, and the line of a row")
     func names() {
         let row = CommandRow(
-            Command(name: "KILL", arity: 1, summary: "S.", since: "1.0.0", group: "server").spec, parent: "CLIENT")
+            Command(name: "KILL", arity: 1, impact: .reads, summary: "S.", since: "1.0.0", group: "server").spec,
+            parent: "CLIENT")
         #expect(CommandRules.repeatedNames([row, row]) == ["CLIENT KILL"])
         let file = SourceFile(
             path: "Sources/Node/Commands/F.swift",

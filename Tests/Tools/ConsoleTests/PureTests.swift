@@ -1,4 +1,5 @@
 /// The parts of the console that are functions of what they are given.
+import A2NodeState
 import A2Options
 import A2RESP
 import A2RESPClient
@@ -61,7 +62,7 @@ import Testing
         #expect(state.loss() == "the subscriptions are gone")
     }
 
-    @Test("Secrets and dangers are recognized")
+    @Test("Secrets are recognized")
     func caution() {
         for line in [
             "AUTH x", "auth u x", "HELLO 3 AUTH u x", "ACL SETUSER joe >x", "CONFIG SET requirepass x",
@@ -72,22 +73,46 @@ import Testing
         for line in ["GET auth", "HELLO 3", "ACL WHOAMI", "CONFIG GET requirepass", "CONFIG SET maxmemory 1"] {
             #expect(!Caution.isSecret(words(line)), "\(line)")
         }
-        func danger(_ line: String) -> String? { Caution.danger(words(line), isCluster: true) }
+    }
+
+    @Test("The rows say which commands only read, and which need a confirmation")
+    func impacts() {
+        func impact(_ line: String) -> CommandImpact { Catalog.builtIn.impact(of: words(line)) }
+        func isDangerous(_ line: String) -> Bool { if case .endangers = impact(line) { true } else { false } }
         for line in [
             "flushall", "FLUSHDB async", "SHUTDOWN", "DEBUG SLEEP 1", "A2.EXPEL 3", "A2.LEAVE", "A2.LINK 1 BLOCK",
-            "A2.LINK 1 DELAY 5", "A2.DEBUG CORRUPT k",
-        ] { #expect(danger(line) != nil && Caution.changesServer(words(line)), "\(line)") }
-        for line in ["GET a", "CONFIG GET a", "DEBUG HELP", "KEYS *", "A2.LINK HELP", "A2.DEBUG HELP"] {
-            #expect(danger(line) == nil && !Caution.changesServer(words(line)), "\(line)")
-        }
-        // These commands change the server, and are as easily changed back.
+            "A2.LINK 1 DELAY 5", "A2.DEBUG CORRUPT k", "A2.KEYSPACE DROP bank FORCE", "FT.DROPINDEX orders DD",
+        ] { #expect(isDangerous(line) && !impact(line).onlyReads, "\(line)") }
+        for line in [
+            "GET a", "CONFIG GET a", "KEYS *", "A2.DEBUG HELP", "ACL LOG", "A2.KEYSPACE LIST", "FUNCTION LIST",
+            "MONITOR",
+            "EVAL_RO s 0", "COMMAND", "CLUSTER NODES", "SELECT 1",
+        ] { #expect(impact(line).onlyReads, "\(line)") }
+        // These commands change something, and are as easily changed back.
         for line in [
             "CONFIG SET a b", "config rewrite", "A2.LINK 1 UP", "ACL SETUSER u off", "CLIENT KILL ID 1", "PUBLISH c m",
-        ] {
-            #expect(danger(line) == nil && Caution.changesServer(words(line)), "\(line)")
+            "A2.KEYSPACE CREATE k PREFIX k:", "A2.MIGRATION CANCEL", "A2.RECORDS SET a b", "A2.RETIRE 2",
+            "acl log reset",
+            "A2.CONFLICTS RESET", "A2.RELAY 2 2 A2.CONFLICTS RESET", "HOTKEYS START", "EVAL s 0", "SHUTDOWN ABORT",
+            "CLUSTER FAILOVER", "NO-SUCH-COMMAND",
+        ] { #expect(!isDangerous(line) && !impact(line).onlyReads, "\(line)") }
+    }
+
+    @Test("Of the commands that a2 lacks, only those that the server flags as reads of keys count as reads")
+    func foreignImpacts() {
+        func row(_ name: String, _ flag: String, firstKey: Int64) -> ReplyValue {
+            let flags = ReplyValue.array([.simple(Array(flag.utf8))])
+            return .array(
+                [.bulk(Array(name.utf8)), .integer(-2), flags] + [firstKey, firstKey, 1].map { .integer($0) })
         }
-        #expect(danger("FLUSHALL") == "deletes every key of every database, on all nodes")
-        #expect(Caution.danger(words("FLUSHALL"), isCluster: false) == "deletes every key of every database")
+        var catalog = Catalog.builtIn
+        catalog.readCommands(
+            .array([
+                row("bf.exists", "readonly", firstKey: 1), row("ft.dictadd", "readonly", firstKey: 0),
+                row("failover", "admin", firstKey: 0), row("x.unflagged", "fast", firstKey: 1),
+            ]))
+        let names = ["bf.exists", "ft.dictadd", "failover", "x.unflagged"]
+        #expect(names.filter { catalog.impact(of: words($0 + " k")).onlyReads } == ["bf.exists"])
     }
 
     @Test("Hints count off what has been typed")

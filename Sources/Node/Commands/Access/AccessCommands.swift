@@ -10,11 +10,11 @@ private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
 private let edits: CommandFlags = [flags, .managesUsers, .mayReplicate]
 
 private func row(
-    _ name: StaticString, arity: Int, flags: CommandFlags, arguments: StaticString = "",
+    _ name: StaticString, arity: Int, impact: CommandImpact, flags: CommandFlags, arguments: StaticString = "",
     summary: StaticString, complexity: StaticString = "O(1)", handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: arity, flags: flags, arguments: arguments, summary: summary, since: "6.0.0",
+        name: name, arity: arity, impact: impact, flags: flags, arguments: arguments, summary: summary, since: "6.0.0",
         group: "server", complexity: complexity, handler: handler)
 }
 
@@ -25,57 +25,60 @@ let accessCommands: [Command] = [
         group: "server", complexity: "See each subcommand.",
         subcommands: [
             row(
-                "CAT", arity: -2, flags: [.noScript, .loading, .stale], arguments: "[category]",
+                "CAT", arity: -2, impact: .reads, flags: [.noScript, .loading, .stale], arguments: "[category]",
                 summary: "Names the command categories that rules can refer to, or the commands in one of them.",
                 complexity: "O(N) for the N commands that a2 implements.", handler: aclCategories),
             row(
-                "DELUSER", arity: -3, flags: edits, arguments: "username [username ...]",
+                "DELUSER", arity: -3, impact: .endangers("deletes users, and closes their connections"), flags: edits,
+                arguments: "username [username ...]",
                 summary: "Removes users and disconnects their clients: on all nodes, unless this node has an aclfile.",
                 complexity: "O(N) for N stored rules.",
                 handler: aclDeleteUser),
             row(
-                "DRYRUN", arity: -4, flags: flags, arguments: "username command [arg [arg ...]]",
+                "DRYRUN", arity: -4, impact: .reads, flags: flags, arguments: "username command [arg [arg ...]]",
                 summary:
                     "Checks a command line against a user's permissions. Replies OK or with the reason for denial.",
                 complexity: "O(K*P) for K keys or channels and P patterns of the user.", handler: aclDryRun),
             row(
-                "GENPASS", arity: -2, flags: [.noScript, .loading, .stale], arguments: "[bits]",
+                "GENPASS", arity: -2, impact: .reads, flags: [.noScript, .loading, .stale], arguments: "[bits]",
                 summary: "Replies with random bits from the operating system in hexadecimal, 256 by default.",
                 handler: aclNewPassword),
             row(
-                "GETUSER", arity: 3, flags: flags, arguments: "username",
+                "GETUSER", arity: 3, impact: .reads, flags: flags, arguments: "username",
                 summary: "Shows one user's flags, password hashes, and permitted commands, keys and channels.",
                 complexity: "O(N) for a user with N rules.", handler: aclGetUser),
             row(
-                "HELP", arity: 2, flags: [.loading, .stale], arguments: "",
+                "HELP", arity: 2, impact: .reads, flags: [.loading, .stale], arguments: "",
                 summary: "Lists the subcommands with their arguments.", handler: aclHelp),
             row(
-                "LIST", arity: 2, flags: flags, arguments: "",
+                "LIST", arity: 2, impact: .reads, flags: flags, arguments: "",
                 summary: "Shows every user as one line of rules, in the syntax of ACL SETUSER.",
                 complexity: "O(N) for N rules in total.", handler: aclList),
             row(
-                "LOAD", arity: 2, flags: flags.union(.managesUsers), arguments: "",
+                "LOAD", arity: 2, impact: .endangers("replaces all users"), flags: flags.union(.managesUsers),
+                arguments: "",
                 summary: "Replaces this node's users with those in its aclfile. An error in the file changes nothing.",
                 complexity: "O(N) for N rules in total.", handler: aclLoad),
             row(
-                "LOG", arity: -2, flags: flags, arguments: "[count | RESET]",
+                "LOG", arity: -2, impact: .readsUnless("reset"), flags: flags, arguments: "[count | RESET]",
                 summary: "Shows the latest denied commands and failed logins on this node. RESET clears the record.",
                 complexity: "O(N) for N entries.", handler: aclLog),
             row(
-                "SAVE", arity: 2, flags: flags.union(.managesUsers), arguments: "",
+                "SAVE", arity: 2, impact: .administers, flags: flags.union(.managesUsers), arguments: "",
                 summary: "Overwrites this node's aclfile with its current users.",
                 complexity: "O(N) for N rules in total.",
                 handler: aclSave),
             row(
-                "SETUSER", arity: -3, flags: edits, arguments: "username [rule [rule ...]]",
+                "SETUSER", arity: -3, impact: .administers, flags: edits, arguments: "username [rule [rule ...]]",
                 summary: "Applies rules to a new or existing user: on all nodes, unless this node has an aclfile.",
                 complexity: "O(N) for N stored rules.",
                 handler: aclSetUser),
             row(
-                "USERS", arity: 2, flags: flags, arguments: "", summary: "Names the users that this node knows.",
+                "USERS", arity: 2, impact: .reads, flags: flags, arguments: "",
+                summary: "Names the users that this node knows.",
                 complexity: "O(N) for N users.", handler: aclUsers),
             row(
-                "WHOAMI", arity: 2, flags: [.noScript, .loading, .stale], arguments: "",
+                "WHOAMI", arity: 2, impact: .reads, flags: [.noScript, .loading, .stale], arguments: "",
                 summary: "Names the user that this connection is logged in as.", handler: aclWhoAmI),
         ])
 ]

@@ -7,11 +7,12 @@ private let own: CommandFlags = [.noScript, .loading, .stale]
 private let others: CommandFlags = [.admin, .noScript, .loading, .stale]
 
 private func row(
-    _ name: StaticString, arity: Int, flags: CommandFlags, arguments: StaticString = "", since: StaticString,
+    _ name: StaticString, arity: Int, impact: CommandImpact, flags: CommandFlags, arguments: StaticString = "",
+    since: StaticString,
     complexity: StaticString = "O(1)", tips: StaticString = "", summary: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: arity, flags: flags, arguments: arguments, summary: summary, since: since,
+        name: name, arity: arity, impact: impact, flags: flags, arguments: arguments, summary: summary, since: since,
         group: "connection", complexity: complexity, tips: tips, handler: handler)
 }
 
@@ -23,12 +24,13 @@ let clientCommands: [Command] = [
         group: "connection", complexity: "See each subcommand.",
         subcommands: [
             row(
-                "CACHING", arity: 3, flags: own, arguments: "<YES | NO>", since: "6.0.0",
+                "CACHING", arity: 3, impact: .reads, flags: own, arguments: "<YES | NO>", since: "6.0.0",
                 summary:
                     "Includes the next command's keys in OPTIN tracking (YES), or excludes them from OPTOUT tracking (NO).",
                 handler: clientCaching),
             row(
-                "CAPA", arity: -3, flags: own.union(.allowBusy), arguments: "capability [capability ...]",
+                "CAPA", arity: -3, impact: .reads, flags: own.union(.allowBusy),
+                arguments: "capability [capability ...]",
                 since: "8.0.0",
                 summary:
                     "Declares what the client can handle. REDIRECT shows in CLIENT LIST, but no node redirects a client."
@@ -39,27 +41,28 @@ let clientCommands: [Command] = [
                 call.reply.ok()
             },
             row(
-                "GETNAME", arity: 2, flags: own, since: "2.6.9",
+                "GETNAME", arity: 2, impact: .reads, flags: own, since: "2.6.9",
                 summary: "Replies with the label from CLIENT SETNAME, or null if there is none.", handler: clientGetName
             ),
             row(
-                "GETREDIR", arity: 2, flags: own, since: "6.0.0",
+                "GETREDIR", arity: 2, impact: .reads, flags: own, since: "6.0.0",
                 summary:
                     "Reports which client receives this connection's invalidation messages: 0 for itself, -1 if tracking is off.",
                 handler: clientGetRedir
             ),
             row(
-                "HELP", arity: 2, flags: [.loading, .stale], since: "5.0.0",
+                "HELP", arity: 2, impact: .reads, flags: [.loading, .stale], since: "5.0.0",
                 summary: "Lists the subcommands with their arguments.", handler: clientHelp),
             row(
-                "ID", arity: 2, flags: own, since: "5.0.0",
+                "ID", arity: 2, impact: .reads, flags: own, since: "5.0.0",
                 summary: "Reports the number that identifies this connection on this node.", handler: clientID),
             row(
-                "INFO", arity: 2, flags: own, since: "6.2.0", complexity: "O(N) for N connections to this node.",
+                "INFO", arity: 2, impact: .reads, flags: own, since: "6.2.0",
+                complexity: "O(N) for N connections to this node.",
                 tips: "nondeterministic_output",
                 summary: "Replies with this connection's line of CLIENT LIST.", handler: clientInfo),
             row(
-                "KILL", arity: -3, flags: others,
+                "KILL", arity: -3, impact: .administers, flags: others,
                 arguments:
                     "<ip:port | <[ID client-id] | [TYPE <NORMAL | MASTER | SLAVE | REPLICA | PUBSUB>] | [USER username] | [ADDR ip:port] | [LADDR ip:port] | [SKIPME <YES | NO>] | [MAXAGE max-age] | [NAME name] | [IDLE idle-time] | [FLAGS flags] | [LIB-NAME lib-name] | [LIB-VER lib-ver] | [DB db] | [CAPA capa] | [IP ip] ...>>",
                 since: "2.4.0", complexity: "O(N) for N connections to this node.",
@@ -67,7 +70,7 @@ let clientCommands: [Command] = [
                     "Disconnects the clients of this node that match all of the given filters. The prefix NOT- inverts a filter.",
                 handler: clientKill),
             row(
-                "LIST", arity: -2, flags: others,
+                "LIST", arity: -2, impact: .reads, flags: others,
                 arguments:
                     "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME <YES | NO>] [MAXAGE max-age] [NAME name] [IDLE idle-time] [FLAGS flags] [LIB-NAME lib-name] [LIB-VER lib-ver] [DB db] [CAPA capa] [IP ip]",
                 since: "2.4.0", complexity: "O(N) for N connections to this node.",
@@ -75,32 +78,34 @@ let clientCommands: [Command] = [
                 summary: "Describes the clients of this node, one per line, optionally filtered as for CLIENT KILL.",
                 handler: clientList),
             row(
-                "NO-EVICT", arity: 3, flags: others, arguments: "<ON | OFF>", since: "7.0.0",
+                "NO-EVICT", arity: 3, impact: .reads, flags: others, arguments: "<ON | OFF>", since: "7.0.0",
                 summary: "With ON, this connection is not disconnected when clients use more than maxmemory-clients.",
                 handler: clientNoEvict),
             row(
-                "NO-TOUCH", arity: 3, flags: own, arguments: "<ON | OFF>", since: "7.2.0",
+                "NO-TOUCH", arity: 3, impact: .reads, flags: own, arguments: "<ON | OFF>", since: "7.2.0",
                 summary: "With ON, this connection's commands no longer mark keys as recently used for eviction.",
                 handler: clientNoTouch),
             row(
-                "PAUSE", arity: -3, flags: others, arguments: "timeout [WRITE | ALL]", since: "2.9.50",
+                "PAUSE", arity: -3, impact: .endangers("stops all clients for a while"), flags: others,
+                arguments: "timeout [WRITE | ALL]", since: "2.9.50",
                 summary: "Delays all client commands on this node, or only the writes, for timeout milliseconds.",
                 handler: clientPause),
             row(
-                "REPLY", arity: 3, flags: own, arguments: "<ON | OFF | SKIP>", since: "3.2.0",
+                "REPLY", arity: 3, impact: .reads, flags: own, arguments: "<ON | OFF | SKIP>", since: "3.2.0",
                 summary: "Turns this connection's replies off or on, or suppresses the next one.", handler: clientReply),
             row(
-                "SETINFO", arity: 4, flags: own, arguments: "<LIB-NAME libname | LIB-VER libver>", since: "7.2.0",
+                "SETINFO", arity: 4, impact: .reads, flags: own, arguments: "<LIB-NAME libname | LIB-VER libver>",
+                since: "7.2.0",
                 tips: "request_policy:all_nodes response_policy:all_succeeded",
                 summary: "Records the name or version of the client library, for display in CLIENT LIST.",
                 handler: clientSetInfo),
             row(
-                "SETNAME", arity: 3, flags: own, arguments: "connection-name", since: "2.6.9",
+                "SETNAME", arity: 3, impact: .reads, flags: own, arguments: "connection-name", since: "2.6.9",
                 tips: "request_policy:all_nodes response_policy:all_succeeded",
                 summary: "Labels this connection in CLIENT LIST and the slow log. An empty name removes the label.",
                 handler: clientSetName),
             row(
-                "TRACKING", arity: -3, flags: own,
+                "TRACKING", arity: -3, impact: .reads, flags: own,
                 arguments:
                     "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
                 since: "6.0.0",
@@ -108,16 +113,19 @@ let clientCommands: [Command] = [
                 summary: "Turns on or off the invalidation messages that keep a client's local cache current.",
                 handler: clientTracking),
             row(
-                "TRACKINGINFO", arity: 2, flags: own, since: "6.2.0", complexity: "O(N) for N prefixes.",
+                "TRACKINGINFO", arity: 2, impact: .reads, flags: own, since: "6.2.0",
+                complexity: "O(N) for N prefixes.",
                 summary: "Shows this connection's tracking flags, redirect target and prefixes.",
                 handler: clientTrackingInfo),
             row(
-                "UNBLOCK", arity: -3, flags: others, arguments: "client-id [TIMEOUT | ERROR]", since: "5.0.0",
+                "UNBLOCK", arity: -3, impact: .administers, flags: others, arguments: "client-id [TIMEOUT | ERROR]",
+                since: "5.0.0",
                 complexity: "O(N) for N connections to this node.",
                 summary: "Ends another client's wait in a blocking command, as a timeout or with an error.",
                 handler: clientUnblock),
             row(
-                "UNPAUSE", arity: 2, flags: others, since: "6.2.0", complexity: "O(N) for N delayed connections.",
+                "UNPAUSE", arity: 2, impact: .administers, flags: others, since: "6.2.0",
+                complexity: "O(N) for N delayed connections.",
                 summary: "Ends a CLIENT PAUSE before its timeout.", handler: clientUnpause),
         ])
 ]

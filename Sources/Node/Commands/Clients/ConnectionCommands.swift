@@ -8,7 +8,7 @@ private let handshakeFlags: CommandFlags = [.noScript, .loading, .stale, .fast, 
 
 let connectionCommands: [Command] = [
     Command(
-        name: "AUTH", arity: -2, flags: handshakeFlags, arguments: "[username] password",
+        name: "AUTH", arity: -2, impact: .reads, flags: handshakeFlags, arguments: "[username] password",
         summary: "Logs this connection in as an ACL user, or as the default user if only a password is given.",
         since: "1.0.0", group: "connection",
         complexity: "O(N) for a user with N passwords.", handler: authenticate),
@@ -16,7 +16,7 @@ let connectionCommands: [Command] = [
         name: "ECHO", arity: 2, flags: [.loading, .stale, .fast, .informative], reach: .anyNode, arguments: "message",
         summary: "Replies with its argument, unchanged.", since: "1.0.0", group: "connection", handler: echo),
     Command(
-        name: "HELLO", arity: -1, flags: handshakeFlags,
+        name: "HELLO", arity: -1, impact: .reads, flags: handshakeFlags,
         arguments: "[protover [AUTH username password] [SETNAME clientname]]",
         summary: "Selects RESP2 or RESP3 and describes the server. Can also log in and name the connection.",
         since: "6.0.0", group: "connection", handler: hello),
@@ -27,16 +27,17 @@ let connectionCommands: [Command] = [
         group: "connection",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: ping),
     Command(
-        name: "QUIT", arity: -1, flags: handshakeFlags.union([.notQueued, .allowSubscriber]),
+        name: "QUIT", arity: -1, impact: .reads, flags: handshakeFlags.union([.notQueued, .allowSubscriber]),
         summary: "Replies OK, then disconnects the client.",
         since: "1.0.0", group: "connection", handler: quit),
     Command(
-        name: "RESET", arity: 1, flags: handshakeFlags.union([.notQueued, .allowSubscriber]),
+        name: "RESET", arity: 1, impact: .reads, flags: handshakeFlags.union([.notQueued, .allowSubscriber]),
         summary:
             "Puts this connection back in its initial state: RESP2, database 0, the default user, and no transaction, subscription or tracking.",
         since: "6.2.0", group: "connection", handler: reset),
     Command(
-        name: "SELECT", arity: 2, flags: [.loading, .stale, .fast, .stateful], reach: .select, arguments: "index",
+        name: "SELECT", arity: 2, impact: .reads, flags: [.loading, .stale, .fast, .stateful], reach: .select,
+        arguments: "index",
         summary: "Chooses the numbered database that this connection's later commands use.", since: "1.0.0",
         group: "connection", handler: select),
 ]

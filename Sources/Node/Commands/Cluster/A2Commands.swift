@@ -11,7 +11,7 @@ private let flags: CommandFlags = [.admin, .loading, .walks]
 
 let a2Commands: [Command] = [
     Command(
-        name: "A2.EXPORT", arity: -2, flags: flags.union(.readsAllKeys), reach: .export,
+        name: "A2.EXPORT", arity: -2, impact: .reads, flags: flags.union(.readsAllKeys), reach: .export,
         arguments: "<partition | KEYSPACE name>",
         summary:
             "Exports one partition or one strong keyspace, including its replication metadata, in the snapshot format.",
@@ -32,7 +32,7 @@ let a2Commands: [Command] = [
             "Reads a string and the Unix time of its last write in milliseconds. Replies null if the key is missing.",
         since: "0.9.0", group: "a2", handler: getWithTime),
     Command(
-        name: "A2.VERSIONS", arity: -1, flags: [flags, .relayable], arguments: "[partition]",
+        name: "A2.VERSIONS", arity: -1, impact: .reads, flags: [flags, .relayable], arguments: "[partition]",
         summary:
             "Shows the version vector of one partition or of all: the latest timestamp that this node has applied from each replica.",
         since: "0.9.0", group: "a2", complexity: "O(R) per partition, for R replicas.",

@@ -13,64 +13,69 @@ let clusterCommands: [Command] = [
         group: "cluster", complexity: "See each subcommand.",
         subcommands: [
             row(
-                "COUNTKEYSINSLOT", flags: .walks, spread: .slotScan, arity: 3, arguments: "slot",
+                "COUNTKEYSINSLOT", flags: .walks, spread: .slotScan, arity: 3, impact: .reads, arguments: "slot",
                 summary: "Counts the keys of the selected database that hash to a slot.",
                 complexity: "O(N) for N keys in the slot's partition, which has 64 slots.", handler: keysInSlot),
             row(
-                "GETKEYSINSLOT", flags: .walks, spread: .slotScan, arity: 4, arguments: "slot count",
+                "GETKEYSINSLOT", flags: .walks, spread: .slotScan, arity: 4, impact: .reads, arguments: "slot count",
                 summary: "Lists up to count keys of the selected database that hash to a slot.",
                 complexity: "O(N) for N keys in the slot's partition, which has 64 slots.", handler: keysInSlot),
-            row("HELP", flags: [], arity: 2, arguments: "", summary: "Lists the subcommands with their arguments.") {
+            row(
+                "HELP", flags: [], arity: 2, impact: .reads, arguments: "",
+                summary: "Lists the subcommands with their arguments."
+            ) {
                 $0.replyHelpFromRows()
             },
             row(
-                "INFO", flags: [], arity: 2, arguments: "",
+                "INFO", flags: [], arity: 2, impact: .reads, arguments: "",
                 summary: "Reports the reachable nodes in this region, and whether every slot has one.",
                 handler: information),
             row(
-                "KEYSLOT", flags: [], arity: 3, arguments: "key",
+                "KEYSLOT", flags: [], arity: 3, impact: .reads, arguments: "key",
                 summary: "Computes which of the 16,384 slots a key belongs to, honoring {hash tags}."
             ) {
                 $0.reply.integer(Slots.slot(of: $0.arguments[2]))
             },
             row(
-                "LINKS", flags: [], arity: 2, arguments: "", summary: "Always fails. Use A2.PEERS to see the links.",
+                "LINKS", flags: [], arity: 2, impact: .reads, arguments: "",
+                summary: "Always fails. Use A2.PEERS to see the links.",
                 handler: refuse),
             row(
-                "MEET", flags: .admin, arity: -4, arguments: "ip port [cluster-bus-port]",
+                "MEET", flags: .admin, arity: -4, impact: .administers, arguments: "ip port [cluster-bus-port]",
                 summary: "Always fails. Start a node with --peer to join it to a cluster.", handler: refuse),
             row(
-                "MYID", flags: [], arity: 2, arguments: "",
+                "MYID", flags: [], arity: 2, impact: .reads, arguments: "",
                 summary: "Replies with the 40 hexadecimal digits that identify this node in CLUSTER NODES.",
                 handler: ownID),
             row(
-                "MYSHARDID", flags: [], arity: 2, arguments: "",
+                "MYSHARDID", flags: [], arity: 2, impact: .reads, arguments: "",
                 summary: "Replies like MYID, because each node is a shard of its own.", handler: ownID),
             row(
-                "NODES", flags: [], arity: 2, arguments: "",
+                "NODES", flags: [], arity: 2, impact: .reads, arguments: "",
                 summary: "Describes each reachable node in this region on one line, with its address and slots.",
                 handler: nodes),
             Command(
-                name: "PEERS", arity: 2, flags: [.admin, .loading, .stale],
+                name: "PEERS", arity: 2, impact: .reads, flags: [.admin, .loading, .stale],
                 summary: "Lists the other members as name|address|state, as a2db does. A2.PEERS shows more.",
                 since: "0.10.0", group: "cluster", complexity: "O(N) for N peers.", handler: listPeers),
             row(
-                "REPLICAS", flags: .admin, arity: 3, arguments: "node-id",
+                "REPLICAS", flags: .admin, arity: 3, impact: .reads, arguments: "node-id",
                 summary: "Always replies with an empty list, because every node is a master."
             ) { $0.reply.array(0) },
             row(
-                "RESET", flags: [.admin, .noScript], arity: -2, arguments: "[HARD | SOFT]",
+                "RESET", flags: [.admin, .noScript], arity: -2,
+                impact: .endangers("makes a Redis Cluster node forget the others"), arguments: "[HARD | SOFT]",
                 summary: "Always fails. Use A2.LEAVE to remove this node from its cluster.", handler: refuse),
             row(
-                "SHARDS", flags: [], arity: 2, arguments: "",
+                "SHARDS", flags: [], arity: 2, impact: .reads, arguments: "",
                 summary: "Describes each reachable node in this region as a shard, with its address and slots.",
                 handler: shards),
             row(
-                "SLOTS", flags: [], arity: 2, arguments: "",
+                "SLOTS", flags: [], arity: 2, impact: .reads, arguments: "",
                 summary: "Lists slot ranges, each with the node in this region that clients should prefer for it.",
                 handler: slots),
             row(
-                "SLOT-STATS", flags: .walks, arity: -4,
+                "SLOT-STATS", flags: .walks, arity: -4, impact: .reads,
                 arguments: "<SLOTSRANGE start end | ORDERBY metric [LIMIT count] [ASC | DESC]>",
                 summary:
                     "Counts the keys in each of the slots that CLUSTER SLOTS gives to this node. The only metric is KEY-COUNT.",
@@ -85,19 +90,22 @@ let clusterCommands: [Command] = [
 ]
 
 private func row(
-    _ name: StaticString, flags: CommandFlags, spread: SpreadRule? = nil, arity: Int, arguments: StaticString,
+    _ name: StaticString, flags: CommandFlags, spread: SpreadRule? = nil, arity: Int, impact: CommandImpact,
+    arguments: StaticString,
     summary: StaticString,
     complexity: StaticString = "O(1)", handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: arity, flags: flags.union(.stale), spread: spread, arguments: arguments, summary: summary,
+        name: name, arity: arity, impact: impact, flags: flags.union(.stale), spread: spread, arguments: arguments,
+        summary: summary,
         since: "3.0.0",
         group: "cluster", complexity: complexity, handler: handler)
 }
 
 private func mode(_ name: StaticString, readsAtAnyHolder: Bool?, _ summary: StaticString) -> Command {
     Command(
-        name: name, arity: 1, flags: [.loading, .stale, .fast, readsAtAnyHolder == nil ? [] : .stateful],
+        name: name, arity: 1, impact: .reads,
+        flags: [.loading, .stale, .fast, readsAtAnyHolder == nil ? [] : .stateful],
         summary: summary,
         since: "3.0.0", group: "cluster", categories: "@connection"
     ) { call in

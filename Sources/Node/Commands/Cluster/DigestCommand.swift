@@ -7,7 +7,8 @@ import A2RESP
 
 let digestCommands: [Command] = [
     Command(
-        name: "A2.DIGEST", arity: -1, flags: [.admin, .loading, .walks, .readsAllKeys, .relayable], reach: .digest,
+        name: "A2.DIGEST", arity: -1, impact: .reads, flags: [.admin, .loading, .walks, .readsAllKeys, .relayable],
+        reach: .digest,
         arguments: "[PARTITIONS | partition [BUCKETS | bucket] | KEYSPACE name] [WITHVERSIONS] [KEYS]",
         summary:
             "Computes a checksum of the keys, values and expiration times in all data, one partition or one bucket. Nodes with equal data have equal checksums. Without arguments it includes the nearest copy of each strong keyspace. In a spread cluster it covers only the partitions that this node holds, and is null for the others.",

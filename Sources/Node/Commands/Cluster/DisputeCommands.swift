@@ -14,7 +14,7 @@ let disputeCommands: [Command] = [
         since: "0.11.0", group: "a2", complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "0.11.0", group: "a2", handler: help),
             Command(
                 name: "LIST", arity: 2, flags: flags.union([.informative, .readsAllKeys]),
@@ -23,7 +23,8 @@ let disputeCommands: [Command] = [
                 since: "0.11.0", group: "a2", conflict: "covers only this node", tips: "nondeterministic_output",
                 handler: list),
             Command(
-                name: "TAKE", arity: -3, flags: flags, arguments: "node-id [database key]",
+                name: "TAKE", arity: -3, impact: .endangers("discards this node's copy of disputed keys"), flags: flags,
+                arguments: "node-id [database key]",
                 summary:
                     "Replaces this node's copy of one disputed key, or of all, by that of another node. The repair runs in the background, and skips a key that has been written since.",
                 since: "0.11.0", group: "a2", conflict: "changes only this node's copy", handler: take),

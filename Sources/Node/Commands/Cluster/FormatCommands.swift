@@ -12,7 +12,8 @@ let formatCommands: [Command] = [
         since: "0.9.0", group: "a2", complexity: "O(N) for N members.",
         conflict: "shows the cluster as this node sees it", tips: "nondeterministic_output", handler: format),
     Command(
-        name: "A2.UPGRADE", arity: 2, flags: [.admin, .noScript, .noMulti, .stale], arguments: "level",
+        name: "A2.UPGRADE", arity: 2, impact: .endangers("rules out a return to an older release"),
+        flags: [.admin, .noScript, .noMulti, .stale], arguments: "level",
         summary:
             "Raises the cluster's format level, if every member has announced that it reads that level. Older releases cannot run a node of the cluster afterwards.",
         since: "0.9.0", group: "a2", complexity: "O(N) for N members.", conflict: "the higher level wins",

@@ -15,17 +15,17 @@ let migrationCommands: [Command] = [
         since: "0.10.0", group: "a2", complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "BACK", arity: -4, flags: changing.union([.walks, .readsAllKeys]),
+                name: "BACK", arity: -4, impact: .administers, flags: changing.union([.walks, .readsAllKeys]),
                 arguments: "host port [SENTINEL name] [DATABASES map] [FORCE]",
                 summary:
                     "Starts to replace the server's data by that of the cluster, which then forwards to it again. Without FORCE, the cluster must have switched from that server with the same databases.",
                 since: "0.10.0", group: "a2", conflict: "all members must be up", handler: begin),
             Command(
-                name: "CANCEL", arity: 2, flags: changing,
+                name: "CANCEL", arity: 2, impact: .administers, flags: changing,
                 summary: "Ends a move before its switch. The cluster keeps its copy of the keys.", since: "0.10.0",
                 group: "a2", handler: request),
             Command(
-                name: "START", arity: -4, flags: changing.union(.walks),
+                name: "START", arity: -4, impact: .administers, flags: changing.union(.walks),
                 arguments:
                     "host port [SENTINEL name] [DATABASES map] [STRONG db:prefix [STRONG db:prefix ...]] [PROPOSALS <ACCEPT | DECLINE>] [FORCE]",
                 summary:
@@ -34,12 +34,12 @@ let migrationCommands: [Command] = [
                 conflict: "one move runs at a time; of two concurrent commands the later wins",
                 handler: begin),
             Command(
-                name: "STATUS", arity: 2, flags: changing.union([.walks, .readsAllKeys, .relayable]),
+                name: "STATUS", arity: 2, impact: .reads, flags: changing.union([.walks, .readsAllKeys, .relayable]),
                 summary: "Describes the move as this node sees it, and the outcome of its latest switch.",
                 since: "0.10.0", group: "a2", tips: "nondeterministic_output"
             ) { call in call.effect = .walk(StatusWalk()) },
             Command(
-                name: "SWITCH", arity: -2, flags: changing, arguments: "[FORCE]",
+                name: "SWITCH", arity: -2, impact: .administers, flags: changing, arguments: "[FORCE]",
                 summary:
                     "Starts to close the server and to serve its data from the cluster. FORCE allows a server that cannot be closed.",
                 since: "0.10.0", group: "a2", conflict: "all members must be up", handler: request),

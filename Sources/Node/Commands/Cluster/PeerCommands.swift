@@ -13,30 +13,32 @@ private let steeringFlags: CommandFlags = [.admin, .noScript, .noMulti, .loading
 
 let peerCommands: [Command] = [
     Command(
-        name: "A2.ADMIT", arity: 2, flags: steeringFlags, arguments: "name",
+        name: "A2.ADMIT", arity: 2, impact: .administers, flags: steeringFlags, arguments: "name",
         summary: "Lets a node with a retired name join the cluster again. a2 cluster add does this.",
         since: "0.10.0", group: "a2", conflict: "the members learn of it as they are reached", handler: admit),
     Command(
-        name: "A2.EXPEL", arity: -2, flags: steeringFlags, arguments: "node-id [FORCE] [DEAD]",
+        name: "A2.EXPEL", arity: -2, impact: .endangers("ends a node's membership for good"), flags: steeringFlags,
+        arguments: "node-id [FORCE] [DEAD]",
         summary:
             "Permanently removes a node from the cluster. Do not expel a node that will return. FORCE does not wait for the other members; DEAD declares the node stopped, which releases its quota shares at once.",
         since: "0.9.0", group: "a2",
         conflict: "expelling a node twice is harmless; its writes that reached no other member are lost",
         handler: expel),
     Command(
-        name: "A2.INIT", arity: 1, flags: steeringFlags,
+        name: "A2.INIT", arity: 1, impact: .administers, flags: steeringFlags,
         summary:
             "Founds a new, empty cluster on a node that waits for its peers, unless one of them answers as a member.",
         since: "0.9.0", group: "a2", conflict: "on two nodes that cannot reach each other it founds two clusters",
         handler: initialize),
     Command(
-        name: "A2.LEAVE", arity: 1, flags: steeringFlags,
+        name: "A2.LEAVE", arity: 1, impact: .endangers("ends this node's membership for good"), flags: steeringFlags,
         summary:
             "Permanently removes this node from the cluster, after the other members have received its writes. In a spread cluster it first serves on until they have taken its partitions; a new weight cancels that, but a restart does not.",
         since: "0.9.0",
         group: "a2", conflict: "the other nodes keep this node's earlier writes", handler: leave),
     Command(
-        name: "A2.LINK", arity: -3, flags: steeringFlags.union(.protected),
+        name: "A2.LINK", arity: -3, impact: .endangers("cuts or delays links, for tests", unless: ["up"]),
+        flags: steeringFlags.union(.protected),
         arguments: "node-id <UP | DOWN | BLOCK | DELAY milliseconds>",
         summary:
             "Disturbs the links with a peer, for tests. DOWN cuts the direct path, so that they are tunnelled through a third member; BLOCK forbids that too; DELAY holds incoming messages back; UP ends all three.",
@@ -47,12 +49,12 @@ let peerCommands: [Command] = [
         since: "0.9.0", group: "a2", complexity: "O(N) for N peers.",
         conflict: "shows the cluster as this node sees it", tips: "nondeterministic_output", handler: peers),
     Command(
-        name: "A2.RETIRE", arity: 2, flags: steeringFlags, arguments: "node-id",
+        name: "A2.RETIRE", arity: 2, impact: .administers, flags: steeringFlags, arguments: "node-id",
         summary:
             "Retires a member's name: once it has left or was expelled, no node with that name can join until A2.ADMIT. a2 cluster remove does this.",
         since: "0.10.0", group: "a2", conflict: "the members learn of it as they are reached", handler: retire),
     Command(
-        name: "A2.SYNC", arity: -1, flags: steeringFlags, arguments: "[node-id]",
+        name: "A2.SYNC", arity: -1, impact: .administers, flags: steeringFlags, arguments: "[node-id]",
         summary: "Starts anti-entropy with one peer or with all: compares checksums and repairs the keys that differ.",
         since: "0.9.0", group: "a2",
         complexity:
@@ -65,23 +67,26 @@ let peerCommands: [Command] = [
         since: "0.9.0", group: "a2", complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "CLOCK", arity: 3, flags: steeringFlags.union(.protected), arguments: "milliseconds",
+                name: "CLOCK", arity: 3, impact: .endangers("injects a fault, for tests"),
+                flags: steeringFlags.union(.protected), arguments: "milliseconds",
                 summary: "Shifts the time of day that this process sees, by up to an hour. 0 ends the shift.",
                 since: "0.9.0", group: "a2", conflict: "affects only this node, until it restarts", handler: shiftClock),
             Command(
-                name: "CORRUPT", arity: 3, flags: [.admin, .noScript, .protected], reach: .crdtKeys, spread: .copy,
+                name: "CORRUPT", arity: 3, impact: .endangers("injects a fault, for tests"),
+                flags: [.admin, .noScript, .protected], reach: .crdtKeys, spread: .copy,
                 keys: [.one("RW UPDATE", at: 2)], arguments: "key",
                 summary: "Alters a value on this node without replicating the change, to test anti-entropy.",
                 since: "0.9.0", group: "a2",
                 conflict: "affects only this node, until anti-entropy makes the nodes equal again",
                 handler: corrupt),
             Command(
-                name: "DISK", arity: 3, flags: steeringFlags.union(.protected), arguments: "<FULL | FREE>",
+                name: "DISK", arity: 3, impact: .endangers("injects a fault, for tests"),
+                flags: steeringFlags.union(.protected), arguments: "<FULL | FREE>",
                 summary: "Makes the data directory behave as on a full disk, where no file can grow, or ends that.",
                 since: "0.9.0", group: "a2", conflict: "affects only this node, until it restarts",
                 handler: simulateDisk),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "0.9.0", group: "a2",
                 handler: debugHelp),
         ]),

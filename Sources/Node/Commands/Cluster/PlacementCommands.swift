@@ -6,13 +6,14 @@ import A2RESP
 
 let placementCommands: [Command] = [
     Command(
-        name: "A2.CONSISTENCY", arity: -1, flags: [.noScript, .noMulti, .loading, .stale, .fast, .stateful],
+        name: "A2.CONSISTENCY", arity: -1, impact: .reads,
+        flags: [.noScript, .noMulti, .loading, .stale, .fast, .stateful],
         arguments: "[LOCAL | QUORUM | REACHABLE]",
         summary:
             "Shows or chooses how many copies this connection's commands involve: only the one that runs them, a majority of those in the region, or all of those that are alive. A quorum read sees every quorum write that finished before it in the region, but two concurrent SET NX can both succeed.",
         since: "0.9.0", group: "a2", categories: "@connection", handler: consistency),
     Command(
-        name: "A2.FORWARD", arity: 1, flags: [.noScript, .noMulti, .loading, .stale, .fast, .stateful],
+        name: "A2.FORWARD", arity: 1, impact: .reads, flags: [.noScript, .noMulti, .loading, .stale, .fast, .stateful],
         summary:
             "Declares that this connection is no Redis Cluster client. Whatever redirect and cluster-enabled say, it never gets MOVED, and its SCAN, KEYS and DBSIZE cover all slots.",
         since: "0.9.0", group: "a2", categories: "@connection"

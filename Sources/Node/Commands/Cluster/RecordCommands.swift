@@ -15,26 +15,28 @@ let recordCommands: [Command] = [
         conflict: "the later write of a field wins, and a revoked key stays revoked",
         subcommands: [
             Command(
-                name: "GET", arity: 2, flags: reads, summary: "Shows all fields. Requires read access to all keys.",
+                name: "GET", arity: 2, impact: .reads, flags: reads,
+                summary: "Shows all fields. Requires read access to all keys.",
                 since: "0.10.0", group: "a2", complexity: "O(N) for N fields.", handler: getRecords),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "0.10.0", group: "a2",
                 handler: recordsHelp),
             Command(
-                name: "SET", arity: -4, flags: [.admin, .noScript, .noMulti, .stale, .managesUsers, .mayReplicate],
+                name: "SET", arity: -4, impact: .administers,
+                flags: [.admin, .noScript, .noMulti, .stale, .managesUsers, .mayReplicate],
                 arguments: "field value [field value ...]",
                 summary:
                     "Stores fields on all nodes. An empty value deletes a setting. Requires permission for CONFIG SET and ACL SETUSER.",
                 since: "0.10.0", group: "a2", complexity: "O(N) for N stored fields.", handler: setRecords),
             Command(
-                name: "STATUS", arity: 2, flags: reads,
+                name: "STATUS", arity: 2, impact: .reads, flags: reads,
                 summary: "Shows this node's options without secrets, and how far it has carried out the records.",
                 since: "0.10.0", group: "a2", complexity: "O(N) for N options.", tips: "nondeterministic_output",
                 handler: recordStatus),
         ]),
     Command(
-        name: "A2.FILES", arity: -2, flags: reads, arguments: "<since-unix-ms | path offset count>",
+        name: "A2.FILES", arity: -2, impact: .reads, flags: reads, arguments: "<since-unix-ms | path offset count>",
         summary:
             "Lists the files that hold this node's history since a time, or reads up to 4 MB of one. Used by undo. Requires read access to all keys, and permission for A2.EXPORT.",
         since: "0.10.0", group: "a2", complexity: "O(N) for N bytes, on another thread.",

@@ -6,7 +6,8 @@ import A2RESP
 
 let relayCommands: [Command] = [
     Command(
-        name: "A2.RELAY", arity: -4, flags: [.admin, .noScript, .noMulti, .loading, .stale],
+        name: "A2.RELAY", arity: -4, impact: .readsUnless("reset"),
+        flags: [.admin, .noScript, .noMulti, .loading, .stale],
         arguments: "node-id numwords word [word ...]",
         summary:
             "Runs read-only inspection commands on a peer, through its peer port, and returns an array of their replies. Each command is preceded by its number of words. The user needs permission for each of them.",

@@ -14,15 +14,16 @@ let replicationCommands: [Command] = [
     ),
     followRow("SLAVEOF", since: "1.0.0", "The former name of REPLICAOF."),
     Command(
-        name: "SYNC", arity: 1, flags: syncFlags,
+        name: "SYNC", arity: 1, impact: .administers, flags: syncFlags,
         summary: "Sends a dump of all keys in the RDB format, and then the changes made in every region.",
         since: "1.0.0", group: "server", complexity: "O(N) for N keys.", handler: synchronize),
     Command(
-        name: "PSYNC", arity: -3, flags: syncFlags, arguments: "replicationid offset [FAILOVER]",
+        name: "PSYNC", arity: -3, impact: .administers, flags: syncFlags, arguments: "replicationid offset [FAILOVER]",
         summary: "Serves a Redis replica like SYNC. Always starts with a full dump, whatever the offset.",
         since: "2.8.0", group: "server", complexity: "O(N) for N keys.", handler: synchronize),
     Command(
-        name: "REPLCONF", arity: -1, flags: [.admin, .noScript, .loading, .stale, .allowBusy, .stateful],
+        name: "REPLCONF", arity: -1, impact: .writes,
+        flags: [.admin, .noScript, .loading, .stale, .allowBusy, .stateful],
         arguments: "[option value [option value ...]]",
         summary: "Describes a Redis replica before its SYNC or PSYNC.", since: "3.0.0", group: "server",
         handler: configureReplica),
@@ -32,7 +33,8 @@ private let syncFlags: CommandFlags = [.admin, .noScript, .noMulti, .noAsyncLoad
 
 private func followRow(_ name: StaticString, since: StaticString, _ summary: StaticString) -> Command {
     Command(
-        name: name, arity: -3, flags: [.admin, .noScript, .stale, .noAsyncLoading, .walks],
+        name: name, arity: -3, impact: .endangers("changes which server is the master"),
+        flags: [.admin, .noScript, .stale, .noAsyncLoading, .walks],
         arguments: "<host port | NO ONE> [FORCE]", summary: summary, since: since, group: "server",
         conflict: "one node follows for the whole cluster; of two concurrent commands the later wins", handler: follow)
 }

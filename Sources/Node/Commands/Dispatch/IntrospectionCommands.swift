@@ -5,46 +5,50 @@ import A2RESP
 
 let introspectionCommands: [Command] = [
     Command(
-        name: "COMMAND", arity: -1, flags: [.loading, .stale],
+        name: "COMMAND", arity: -1, impact: .reads, flags: [.loading, .stale],
         summary: "Describes every command's arity, flags and key positions, like COMMAND INFO without arguments.",
         since: "2.8.13", group: "server",
         complexity: "O(N) for the N commands that a2 implements.", categories: "@connection",
         tips: "nondeterministic_output_order",
         subcommands: [
             Command(
-                name: "COUNT", arity: 2, flags: [.loading, .stale],
+                name: "COUNT", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Reports how many commands a2 implements, not counting subcommands.",
                 since: "2.8.13", group: "server", categories: "@connection", handler: commandCount),
             Command(
-                name: "DOCS", arity: -2, flags: [.loading, .stale], arguments: "[command-name [command-name ...]]",
+                name: "DOCS", arity: -2, impact: .reads, flags: [.loading, .stale],
+                arguments: "[command-name [command-name ...]]",
                 summary: "Shows the summary, complexity and argument syntax of the named commands, or of all.",
                 since: "7.0.0",
                 group: "server", complexity: "O(1) per command in the reply.",
                 categories: "@connection", tips: "nondeterministic_output_order", handler: commandDocs),
             Command(
-                name: "GETKEYS", arity: -4, flags: [.loading, .stale], arguments: "command [arg [arg ...]]",
+                name: "GETKEYS", arity: -4, impact: .reads, flags: [.loading, .stale],
+                arguments: "command [arg [arg ...]]",
                 summary: "Reports which arguments of a command line are keys, without running it.", since: "2.8.13",
                 group: "server",
                 complexity: "O(N) for a command line of N arguments.", categories: "@connection",
                 handler: commandGetKeys),
             Command(
-                name: "GETKEYSANDFLAGS", arity: -4, flags: [.loading, .stale], arguments: "command [arg [arg ...]]",
+                name: "GETKEYSANDFLAGS", arity: -4, impact: .reads, flags: [.loading, .stale],
+                arguments: "command [arg [arg ...]]",
                 summary: "Works like COMMAND GETKEYS, and adds how the command would read or change each key.",
                 since: "7.0.0",
                 group: "server", complexity: "O(N) for a command line of N arguments.",
                 categories: "@connection", handler: commandGetKeysAndFlags),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "5.0.0", group: "server",
                 categories: "@connection", handler: commandHelp),
             Command(
-                name: "INFO", arity: -2, flags: [.loading, .stale], arguments: "[command-name [command-name ...]]",
+                name: "INFO", arity: -2, impact: .reads, flags: [.loading, .stale],
+                arguments: "[command-name [command-name ...]]",
                 summary: "Shows the arity, flags, key positions and ACL categories of the named commands, or of all.",
                 since: "2.8.13",
                 group: "server", complexity: "O(1) per command in the reply.",
                 categories: "@connection", tips: "nondeterministic_output_order", handler: commandInfo),
             Command(
-                name: "LIST", arity: -2, flags: [.loading, .stale],
+                name: "LIST", arity: -2, impact: .reads, flags: [.loading, .stale],
                 arguments: "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
                 summary: "Names all commands and subcommands, or those in an ACL category or fitting a pattern.",
                 since: "7.0.0", group: "server",

@@ -13,14 +13,16 @@ public struct Command: Sendable {
     @usableFromInline let handler: Handler
 
     public init(
-        name: StaticString, arity: Int, flags: CommandFlags = [], reach: CommandReach? = nil, spread: SpreadRule? = nil,
+        name: StaticString, arity: Int, impact: CommandImpact? = nil, flags: CommandFlags = [],
+        reach: CommandReach? = nil, spread: SpreadRule? = nil,
         keys: [KeySpec] = [], arguments: StaticString = "",
         summary: StaticString, since: StaticString, group: StaticString, complexity: StaticString = "O(1)",
         conflict: StaticString = "", categories: StaticString = "", tips: StaticString = "",
         subcommands: [Command] = [], handler: @escaping Handler = unknownSubcommand
     ) {
         spec = CommandSpec(
-            name: name, arity: arity, flags: flags, reach: reach, spread: spread, keys: keys, arguments: arguments,
+            name: name, arity: arity, impact: impact, flags: flags, reach: reach, spread: spread, keys: keys,
+            arguments: arguments,
             summary: summary, since: since,
             group: group, complexity: complexity, conflict: conflict, categories: categories, tips: tips,
             subcommands: subcommands.map(\.spec))

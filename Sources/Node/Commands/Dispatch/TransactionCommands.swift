@@ -5,12 +5,13 @@ import A2RESP
 
 let transactionCommands: [Command] = [
     Command(
-        name: "MULTI", arity: 1, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued, .stateful],
+        name: "MULTI", arity: 1, impact: .reads,
+        flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued, .stateful],
         reach: .multi,
         summary: "Begins queuing this connection's commands, until EXEC runs them or DISCARD drops them.",
         since: "1.2.0", group: "transactions", handler: multi),
     Command(
-        name: "EXEC", arity: 1,
+        name: "EXEC", arity: 1, impact: .reads,
         flags: [.noScript, .loading, .stale, .skipSlowLog, .notQueued, .stateful, .runsTransaction],
         summary:
             "Runs the queued commands atomically on this node and replies with their results. Runs none and replies null if a watched key has changed.",
@@ -18,12 +19,13 @@ let transactionCommands: [Command] = [
         complexity: "The sum of the queued commands.",
         conflict: "atomic on this node; a peer applies it atomically within each partition", handler: exec),
     Command(
-        name: "DISCARD", arity: 1, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued, .stateful],
+        name: "DISCARD", arity: 1, impact: .reads,
+        flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued, .stateful],
         summary: "Drops the queued commands, leaves MULTI, and clears the watched keys.", since: "2.0.0",
         group: "transactions",
         complexity: "O(N) for N queued commands and watched keys.", handler: discard),
     Command(
-        name: "WATCH", arity: -2,
+        name: "WATCH", arity: -2, impact: .reads,
         flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued, .stateful, .ignoresValues],
         reach: .watch,
         keys: [KeySpec(1, -1, "RO")], arguments: "key [key ...]",
@@ -31,7 +33,8 @@ let transactionCommands: [Command] = [
         group: "transactions", complexity: "O(1) per key.",
         conflict: "EXEC also fails if a replicated write has changed the key", handler: watch),
     Command(
-        name: "UNWATCH", arity: 1, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .stateful], reach: .anyNode,
+        name: "UNWATCH", arity: 1, impact: .reads, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .stateful],
+        reach: .anyNode,
         summary: "Cancels every WATCH of this connection.", since: "2.2.0", group: "transactions",
         complexity: "O(N) for N watched keys.",
         handler: unwatch),

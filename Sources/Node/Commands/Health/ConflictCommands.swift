@@ -8,7 +8,8 @@ import A2RESP
 
 let conflictCommands: [Command] = [
     Command(
-        name: "A2.CONFLICTS", arity: -1, flags: [.admin, .noScript, .loading, .stale, .readsAllKeys, .relayable],
+        name: "A2.CONFLICTS", arity: -1, impact: .readsUnless("reset"),
+        flags: [.admin, .noScript, .loading, .stale, .readsAllKeys, .relayable],
         arguments: "[RESET]",
         summary:
             "Counts the locks granted twice, jobs taken twice, lost updates and overwritten values by key prefix, with samples. RESET forgets them. Requires read access to all keys.",

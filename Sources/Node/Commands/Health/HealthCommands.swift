@@ -11,13 +11,13 @@ private let flags: CommandFlags = [.admin, .noScript, .loading, .stale, .allowBu
 
 let healthCommands: [Command] = [
     Command(
-        name: "A2.HEALTH", arity: 1, flags: flags,
+        name: "A2.HEALTH", arity: 1, impact: .reads, flags: flags,
         summary:
             "Reports the findings of this node and of the peers that it hears: code, severity, since when, evidence and next step. See a2-health(7).",
         since: "0.10.0", group: "a2", complexity: "O(N) for N members.",
         conflict: "the reports of peers are up to a few seconds old", tips: "nondeterministic_output", handler: health),
     Command(
-        name: "A2.REPORT", arity: 1, flags: flags.union(.readsAllKeys),
+        name: "A2.REPORT", arity: 1, impact: .reads, flags: flags.union(.readsAllKeys),
         summary:
             "Returns this node's settings, recent log and slow log as texts without secrets or values, for a2 report. Requires read access to all keys.",
         since: "0.10.0", group: "a2", complexity: "O(N) for N lines.", conflict: "covers only this node",

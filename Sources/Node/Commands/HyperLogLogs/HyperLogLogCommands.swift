@@ -42,7 +42,7 @@ let hyperLogLogCommands: [Command] = [
         since: "2.8.9", group: "hyperloglog",
         complexity: "O(1): a pass over 16,384 registers.", conflict: "merges like a SET of the value", handler: debug),
     Command(
-        name: "PFSELFTEST", arity: 1, flags: [.admin],
+        name: "PFSELFTEST", arity: 1, impact: .reads, flags: [.admin],
         summary: "Checks the HyperLogLog encodings and the accuracy of the estimate on generated data. Touches no key.",
         since: "2.8.9", group: "hyperloglog",
         complexity: "O(1), but slow: it hashes a million elements.", handler: test),

@@ -38,7 +38,7 @@ let documentReadingCommands: [Command] = [
         since: "8.0.0", group: "json", complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "8.0.0", group: "json",
                 handler: { (call) throws(CommandError) in call.replyHelpFromRows() }),
             Command(

@@ -119,7 +119,7 @@ let keyCommands: [Command] = [
                 group: "generic", conflict: "access counts are not replicated", tips: "nondeterministic_output",
                 handler: objectFrequency),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "6.2.0", group: "generic",
                 handler: objectHelp),
             Command(

@@ -28,7 +28,8 @@ let walkCommands: [Command] = [
         summary: "Reports how many keys the selected database holds.", since: "1.0.0", group: "server",
         categories: "@keyspace", tips: "request_policy:all_shards response_policy:agg_sum", handler: databaseSize),
     Command(
-        name: "FLUSHDB", arity: -1, flags: [.write, .freesDisk, .walks], reach: .flushDatabase,
+        name: "FLUSHDB", arity: -1, impact: .endangers("deletes every key of this database"),
+        flags: [.write, .freesDisk, .walks], reach: .flushDatabase,
         spread: .everyHome(.allSucceed),
         arguments: "[ASYNC | SYNC]",
         summary:
@@ -39,7 +40,8 @@ let walkCommands: [Command] = [
         categories: "@keyspace @dangerous",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: flushDatabase),
     Command(
-        name: "FLUSHALL", arity: -1, flags: [.write, .freesDisk, .walks], reach: .flushAll,
+        name: "FLUSHALL", arity: -1, impact: .endangers("deletes every key of every database"),
+        flags: [.write, .freesDisk, .walks], reach: .flushAll,
         spread: .everyHome(.allSucceed),
         arguments: "[ASYNC | SYNC]",
         summary: "Empties every database on every node, one partition at a time. ASYNC and SYNC behave the same.",
@@ -49,7 +51,8 @@ let walkCommands: [Command] = [
         categories: "@keyspace @dangerous",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: flushAll),
     Command(
-        name: "SWAPDB", arity: 3, flags: [.write, .fast], arguments: "index1 index2",
+        name: "SWAPDB", arity: 3, impact: .endangers("exchanges two databases under their clients"),
+        flags: [.write, .fast], arguments: "index1 index2",
         summary: "Always fails, because concurrent writes on other nodes could end up in either database.",
         since: "4.0.0",
         group: "server", complexity: "O(1)", conflict: "rejected on every node",

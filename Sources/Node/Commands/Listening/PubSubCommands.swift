@@ -47,11 +47,11 @@ let pubSubCommands: [Command] = [
                 "CHANNELS", .channel,
                 "Lists the channels that have a subscriber on this node, optionally filtered by a pattern."),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "6.2.0", group: "pubsub"
             ) { call in call.replyHelpFromRows() },
             Command(
-                name: "NUMPAT", arity: 2, flags: always,
+                name: "NUMPAT", arity: 2, impact: .reads, flags: always,
                 summary: "Reports how many different patterns this node's clients subscribe to.",
                 since: "2.8.0", group: "pubsub", complexity: "O(N) for N patterns."
             ) { call in call.reply.integer(call.node.listeners.channels.topics(.pattern).count) },
@@ -75,7 +75,8 @@ private func subscription(
     _ name: StaticString, kind: Topic.Kind, begins: Bool = true, arguments: StaticString, summary: StaticString
 ) -> Command {
     Command(
-        name: name, arity: begins ? -2 : -1, flags: always.union([.noScript, .subscribes]), arguments: arguments,
+        name: name, arity: begins ? -2 : -1, impact: .reads, flags: always.union([.noScript, .subscribes]),
+        arguments: arguments,
         summary: summary, since: kind == .shardChannel ? "7.0.0" : "2.0.0", group: "pubsub",
         complexity: "O(1) per channel or pattern.",
         conflict: begins
@@ -94,7 +95,8 @@ private func publishing(
     _ name: StaticString, kind: Topic.Kind, arguments: StaticString, summary: StaticString
 ) -> Command {
     Command(
-        name: name, arity: 3, flags: always.union([.fast, .mayReplicate]), reach: .anyNode, arguments: arguments,
+        name: name, arity: 3, impact: .writes, flags: always.union([.fast, .mayReplicate]), reach: .anyNode,
+        arguments: arguments,
         summary: summary,
         since: kind == .shardChannel ? "7.0.0" : "2.0.0", group: "pubsub",
         complexity: "O(S + P) for S receivers and P subscribed patterns.",
@@ -114,7 +116,7 @@ private func publishing(
 
 private func listing(_ name: StaticString, _ kind: Topic.Kind, _ summary: StaticString) -> Command {
     Command(
-        name: name, arity: -2, flags: always, arguments: "[pattern]", summary: summary,
+        name: name, arity: -2, impact: .reads, flags: always, arguments: "[pattern]", summary: summary,
         since: kind == .shardChannel ? "7.0.0" : "2.8.0", group: "pubsub",
         complexity: "O(N log N) for N channels with subscribers.", conflict: "covers only this node"
     ) { (call) throws(CommandError) in
@@ -129,7 +131,7 @@ private func listing(_ name: StaticString, _ kind: Topic.Kind, _ summary: Static
 
 private func counting(_ name: StaticString, _ kind: Topic.Kind, _ summary: StaticString) -> Command {
     Command(
-        name: name, arity: -2, flags: always, arguments: "[channel [channel ...]]", summary: summary,
+        name: name, arity: -2, impact: .reads, flags: always, arguments: "[channel [channel ...]]", summary: summary,
         since: kind == .shardChannel ? "7.0.0" : "2.8.0", group: "pubsub",
         complexity: "O(1) per channel.", conflict: "covers only this node"
     ) { call in

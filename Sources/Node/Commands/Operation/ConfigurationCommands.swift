@@ -16,25 +16,26 @@ let configurationCommands: [Command] = [
         conflict: "settings apply to this node only and are not replicated",
         subcommands: [
             Command(
-                name: "GET", arity: -3, flags: flags, arguments: "parameter [parameter ...]",
+                name: "GET", arity: -3, impact: .reads, flags: flags, arguments: "parameter [parameter ...]",
                 summary: "Shows this node's settings whose names fit any of the glob patterns.", since: "2.0.0",
                 group: "server", complexity: "O(N*P) for N settings and P patterns.",
                 handler: configGet),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "5.0.0", group: "server",
                 handler: configHelp),
             Command(
-                name: "RESETSTAT", arity: 2, flags: flags,
+                name: "RESETSTAT", arity: 2, impact: .administers, flags: flags,
                 summary: "Sets this node's cumulative counters in INFO back to zero.",
                 since: "2.0.0", group: "server", handler: configResetStatistics),
             Command(
-                name: "REWRITE", arity: 2, flags: flags,
+                name: "REWRITE", arity: 2, impact: .administers, flags: flags,
                 summary: "Saves the settings changed at run time in this node's configuration file.", since: "2.8.0",
                 group: "server", complexity: "O(N) for a file of N bytes.",
                 handler: configRewrite),
             Command(
-                name: "SET", arity: -4, flags: flags, arguments: "parameter value [parameter value ...]",
+                name: "SET", arity: -4, impact: .administers, flags: flags,
+                arguments: "parameter value [parameter value ...]",
                 summary: "Changes settings of this node while it runs. If one value is invalid, none is applied.",
                 since: "2.0.0", group: "server",
                 complexity: "O(N) for N settings.",

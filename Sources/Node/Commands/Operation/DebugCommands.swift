@@ -9,7 +9,8 @@ import Synchronization
 
 let debugCommands: [Command] = [
     Command(
-        name: "DEBUG", arity: -2, flags: [.admin, .noScript, .loading, .stale, .protected, .walks, .mayReplicate],
+        name: "DEBUG", arity: -2, impact: .endangers("may stop or change the server", unless: ["help", "object"]),
+        flags: [.admin, .noScript, .loading, .stale, .protected, .walks, .mayReplicate],
         reach: .debug,
         arguments: "subcommand [arg [arg ...]]",
         summary: "Provides test aids, which DEBUG HELP lists. Available only if enable-debug-command allows it.",

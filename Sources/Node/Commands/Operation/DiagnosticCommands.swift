@@ -14,23 +14,24 @@ let diagnosticCommands: [Command] = [
         complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "GET", arity: -2, flags: [.admin, .loading, .stale, .relayable], arguments: "[count]",
+                name: "GET", arity: -2, impact: .reads, flags: [.admin, .loading, .stale, .relayable],
+                arguments: "[count]",
                 summary: "Shows the most recent slow commands, newest first: 10 by default, or all for a count of -1.",
                 since: "2.2.12", group: "server",
                 complexity: "O(1) per entry in the reply.",
                 tips: "request_policy:all_nodes nondeterministic_output", handler: slowLogGet),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "6.2.0", group: "server",
                 handler: slowLogHelp),
             Command(
-                name: "LEN", arity: 2, flags: [.admin, .loading, .stale],
+                name: "LEN", arity: 2, impact: .reads, flags: [.admin, .loading, .stale],
                 summary: "Reports how many slow commands this node currently has on record.", since: "2.2.12",
                 group: "server",
                 tips: "request_policy:all_nodes response_policy:agg_sum nondeterministic_output",
                 handler: slowLogLength),
             Command(
-                name: "RESET", arity: 2, flags: [.admin, .loading, .stale],
+                name: "RESET", arity: 2, impact: .administers, flags: [.admin, .loading, .stale],
                 summary: "Discards this node's record of slow commands.", since: "2.2.12", group: "server",
                 complexity: "O(N) for N entries.",
                 tips: "request_policy:all_nodes response_policy:all_succeeded", handler: slowLogReset),
@@ -48,7 +49,7 @@ let diagnosticCommands: [Command] = [
                 "GRAPH", arity: 3, arguments: "event",
                 summary: "Draws the most recent spikes of one event as a text chart.", handler: latencyGraph),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "2.8.13", group: "server",
                 handler: latencyHelp),
             latencyRow(
@@ -65,7 +66,7 @@ let diagnosticCommands: [Command] = [
                     "Shows, for each event with spikes, the time and duration of the last one and the longest duration.",
                 handler: latencyLatest),
             Command(
-                name: "RESET", arity: -2, flags: reading, arguments: "[event [event ...]]",
+                name: "RESET", arity: -2, impact: .administers, flags: reading, arguments: "[event [event ...]]",
                 summary:
                     "Discards the spikes of the named events, or of all, and replies with how many events had any.",
                 since: "2.8.13", group: "server",
@@ -78,7 +79,7 @@ private func latencyRow(
     summary: StaticString, complexity: StaticString = "O(1)", handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: arity, flags: reading, arguments: arguments, summary: summary, since: since,
+        name: name, arity: arity, impact: .reads, flags: reading, arguments: arguments, summary: summary, since: since,
         group: "server", complexity: complexity,
         tips: "nondeterministic_output request_policy:all_nodes response_policy:special",
         handler: handler)

@@ -7,13 +7,15 @@ private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
 
 let historyCommands: [Command] = [
     Command(
-        name: "A2.EVENTS", arity: -1, flags: [flags.union(.readsAllKeys), .relayable], arguments: "[since-unix-ms]",
+        name: "A2.EVENTS", arity: -1, impact: .reads, flags: [flags.union(.readsAllKeys), .relayable],
+        arguments: "[since-unix-ms]",
         summary:
             "Shows the last 1000 notices, warnings and errors in this node's log. Requires read access to all keys.",
         since: "0.9.0", group: "a2", complexity: "O(N) for N events.",
         conflict: "covers only this node", tips: "nondeterministic_output", handler: events),
     Command(
-        name: "A2.AUDIT", arity: -1, flags: [flags.union(.readsAllKeys), .relayable], arguments: "[since-unix-ms]",
+        name: "A2.AUDIT", arity: -1, impact: .reads, flags: [flags.union(.readsAllKeys), .relayable],
+        arguments: "[since-unix-ms]",
         summary:
             "Shows the last 1000 administrative and destructive commands of this node's clients, and the last 1000 refusals and failed logins. Requires read access to all keys.",
         since: "0.10.0", group: "a2", complexity: "O(N) for N entries.",
@@ -25,7 +27,8 @@ let historyCommands: [Command] = [
         since: "0.9.0", group: "a2", complexity: "O(N) for N samples.",
         conflict: "covers only this node", tips: "nondeterministic_output", handler: history),
     Command(
-        name: "A2.HOT", arity: -1, flags: [flags.union(.readsAllKeys), .relayable], arguments: "[count]",
+        name: "A2.HOT", arity: -1, impact: .reads, flags: [flags.union(.readsAllKeys), .relayable],
+        arguments: "[count]",
         summary:
             "Lists the most used keys of the last five to ten seconds, estimated by sampling. Requires read access to all keys.",
         since: "0.9.0", group: "a2", conflict: "counts only the commands of this node's clients",

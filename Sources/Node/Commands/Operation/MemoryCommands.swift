@@ -15,29 +15,30 @@ let memoryCommands: [Command] = [
         group: "server", complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "DOCTOR", arity: 2,
+                name: "DOCTOR", arity: 2, impact: .reads,
                 summary:
                     "Checks for a high peak, excess resident memory and a nearly reached maxmemory, and describes the findings.",
                 since: "4.0.0",
                 group: "server", tips: about, handler: memoryDoctor),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "4.0.0", group: "server",
                 handler: memoryHelp),
             Command(
-                name: "MALLOC-STATS", arity: 2, flags: [.walks],
+                name: "MALLOC-STATS", arity: 2, impact: .reads, flags: [.walks],
                 summary:
                     "Reports the bytes reserved by a2's allocator, used by data, and used by the replication backlog.",
                 since: "4.0.0",
                 group: "server", complexity: "O(1): it adds up the counters of 256 partitions.", tips: about,
                 handler: memoryAllocator),
             Command(
-                name: "PURGE", arity: 2, summary: "Gives unused heap pages back to the operating system.",
+                name: "PURGE", arity: 2, impact: .administers,
+                summary: "Gives unused heap pages back to the operating system.",
                 since: "4.0.0",
                 group: "server", complexity: "Proportional to the size of the heap.",
                 tips: "request_policy:all_shards response_policy:all_succeeded", handler: memoryPurge),
             Command(
-                name: "STATS", arity: 2, flags: [.walks],
+                name: "STATS", arity: 2, impact: .reads, flags: [.walks],
                 summary:
                     "Breaks this node's memory down into data, client buffers and replication backlog, with peak and fragmentation.",
                 since: "4.0.0",

@@ -11,7 +11,8 @@ import Synchronization
 
 let metricsCommands: [Command] = [
     Command(
-        name: "A2.METRICS", arity: 1, flags: [.loading, .stale, .walks, .allowBusy, .skipMonitor, .relayable],
+        name: "A2.METRICS", arity: 1, impact: .reads,
+        flags: [.loading, .stale, .walks, .allowBusy, .skipMonitor, .relayable],
         summary: "Reports this node's metrics in the Prometheus text format, as /metrics does.", since: "0.9.0",
         group: "a2",
         categories: "@dangerous"
@@ -22,7 +23,8 @@ let metricsCommands: [Command] = [
             })
     },
     Command(
-        name: "A2.READY", arity: 1, flags: [.loading, .stale, .fast, .allowBusy, .skipMonitor, .relayable],
+        name: "A2.READY", arity: 1, impact: .reads,
+        flags: [.loading, .stale, .fast, .allowBusy, .skipMonitor, .relayable],
         summary: "Replies OK if this node is ready for clients, otherwise with an error that gives the reason.",
         since: "0.9.0",
         group: "a2",

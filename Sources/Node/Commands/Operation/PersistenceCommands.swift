@@ -7,26 +7,27 @@ import A2RESP
 
 let persistenceCommands: [Command] = [
     Command(
-        name: "SAVE", arity: 1, flags: [.admin, .noScript, .noAsyncLoading, .noMulti],
+        name: "SAVE", arity: 1, impact: .administers, flags: [.admin, .noScript, .noAsyncLoading, .noMulti],
         summary: "Writes a snapshot of this node and replies when it is complete. Other clients are served meanwhile.",
         since: "1.0.0", group: "server",
         complexity: "O(N) for N keys and elements in total.",
         conflict: "writes a snapshot of this node; clients are served meanwhile", handler: save),
     Command(
-        name: "BGSAVE", arity: -1, flags: [.admin, .noScript, .noAsyncLoading], arguments: "[SCHEDULE | CANCEL]",
+        name: "BGSAVE", arity: -1, impact: .administers, flags: [.admin, .noScript, .noAsyncLoading],
+        arguments: "[SCHEDULE | CANCEL]",
         summary:
             "Starts a snapshot of this node and replies at once. SCHEDULE queues one if another is in progress, and CANCEL abandons both.",
         since: "1.0.0", group: "server",
         complexity: "O(1) for the reply. The snapshot takes O(N) for N keys and elements.",
         conflict: "writes a snapshot of this node", handler: saveInBackground),
     Command(
-        name: "BGREWRITEAOF", arity: 1, flags: [.admin, .noScript, .noAsyncLoading],
+        name: "BGREWRITEAOF", arity: 1, impact: .administers, flags: [.admin, .noScript, .noAsyncLoading],
         summary: "Starts a snapshot, like BGSAVE. In a2, snapshots are how the write-ahead log is compacted.",
         since: "1.0.0", group: "server",
         complexity: "O(1) for the reply. The snapshot takes O(N) for N keys and elements.",
         conflict: "writes a snapshot of this node, which replaces the older part of the log", handler: rewriteLog),
     Command(
-        name: "LASTSAVE", arity: 1, flags: [.loading, .stale, .fast],
+        name: "LASTSAVE", arity: 1, impact: .reads, flags: [.loading, .stale, .fast],
         summary: "Reports when this node last completed a snapshot, in Unix seconds, or its start time if it has none.",
         since: "1.0.0", group: "server",
         categories: "@admin @dangerous", tips: "nondeterministic_output", handler: lastSave),

@@ -5,7 +5,8 @@ import A2NodeState
 import A2RESP
 
 private let helpRow = Command(
-    name: "HELP", arity: 2, flags: [.loading, .stale], summary: "Lists the subcommands with their arguments.",
+    name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
+    summary: "Lists the subcommands with their arguments.",
     since: "8.1.0", group: "server"
 ) { $0.replyHelpFromRows() }
 
@@ -16,7 +17,7 @@ let profilingCommands: [Command] = [
         since: "8.1.0", group: "server", complexity: "See each subcommand.",
         subcommands: [
             logRow(
-                "GET", arity: 4, arguments: "count <SLOW | LARGE-REQUEST | LARGE-REPLY>",
+                "GET", arity: 4, impact: .reads, arguments: "count <SLOW | LARGE-REQUEST | LARGE-REPLY>",
                 summary: "Shows the most recent entries, newest first, as SLOWLOG GET does. A count of -1 shows all.",
                 tips: "request_policy:all_nodes nondeterministic_output"
             ) { (call) throws(CommandError) in
@@ -25,12 +26,12 @@ let profilingCommands: [Command] = [
             },
             helpRow,
             logRow(
-                "LEN", arity: 3, arguments: "<SLOW | LARGE-REQUEST | LARGE-REPLY>",
+                "LEN", arity: 3, impact: .reads, arguments: "<SLOW | LARGE-REQUEST | LARGE-REPLY>",
                 summary: "Reports how many entries a record has.",
                 tips: "request_policy:all_nodes response_policy:agg_sum nondeterministic_output"
             ) { (call) throws(CommandError) in call.reply.integer(try call.log(at: 2).count) },
             logRow(
-                "RESET", arity: 3, arguments: "<SLOW | LARGE-REQUEST | LARGE-REPLY>",
+                "RESET", arity: 3, impact: .administers, arguments: "<SLOW | LARGE-REQUEST | LARGE-REPLY>",
                 summary: "Discards the entries of a record.",
                 tips: "request_policy:all_nodes response_policy:all_succeeded"
             ) { (call) throws(CommandError) in
@@ -44,10 +45,13 @@ let profilingCommands: [Command] = [
         since: "8.6.0", group: "server", complexity: "See each subcommand.",
         subcommands: [
             profileRow(
-                "GET", arity: 2, arguments: "",
+                "GET", arity: 2, impact: .reads, arguments: "",
                 summary: "Shows the results of the current or the last session, or null.", handler: showProfile),
             helpRow,
-            profileRow("RESET", arity: 2, arguments: "", summary: "Discards the results of a session that has ended.") {
+            profileRow(
+                "RESET", arity: 2, impact: .administers, arguments: "",
+                summary: "Discards the results of a session that has ended."
+            ) {
                 (call) throws(CommandError) in
                 guard call.replaceProfile(with: nil) else {
                     throw .fixed("ERR hotkey tracking session in progress, stop tracking first")
@@ -55,13 +59,13 @@ let profilingCommands: [Command] = [
                 call.reply.ok()
             },
             profileRow(
-                "START", arity: -4,
+                "START", arity: -4, impact: .administers,
                 arguments:
                     "METRICS count [CPU] [NET] [COUNT count] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]]",
                 summary: "Starts a session, during which every command is measured and runs a little slower.",
                 handler: startProfile),
             profileRow(
-                "STOP", arity: 2, arguments: "",
+                "STOP", arity: 2, impact: .administers, arguments: "",
                 summary: "Ends the session and keeps its results. Replies null if none is active."
             ) {
                 call in
@@ -74,19 +78,23 @@ let profilingCommands: [Command] = [
 ]
 
 private func logRow(
-    _ name: StaticString, arity: Int, arguments: StaticString, summary: StaticString, tips: StaticString,
+    _ name: StaticString, arity: Int, impact: CommandImpact, arguments: StaticString, summary: StaticString,
+    tips: StaticString,
     handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: arity, flags: [.admin, .loading, .stale], arguments: arguments, summary: summary,
+        name: name, arity: arity, impact: impact, flags: [.admin, .loading, .stale], arguments: arguments,
+        summary: summary,
         since: "8.1.0", group: "server", complexity: "O(1) per entry.", tips: tips, handler: handler)
 }
 
 private func profileRow(
-    _ name: StaticString, arity: Int, arguments: StaticString, summary: StaticString, handler: @escaping Handler
+    _ name: StaticString, arity: Int, impact: CommandImpact, arguments: StaticString, summary: StaticString,
+    handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: arity, flags: [.admin, .noScript], arguments: arguments, summary: summary, since: "8.6.0",
+        name: name, arity: arity, impact: impact, flags: [.admin, .noScript], arguments: arguments, summary: summary,
+        since: "8.6.0",
         group: "server", tips: "request_policy:special", handler: handler)
 }
 

@@ -12,19 +12,20 @@ let serverCommands: [Command] = [
         summary: "Replies with the Redis version that a2 is compatible with. It draws no picture.", since: "5.0.0",
         group: "server", handler: lolwut),
     Command(
-        name: "MONITOR", arity: 1, flags: [.admin, .noScript, .loading, .stale, .stateful],
+        name: "MONITOR", arity: 1, impact: .observes, flags: [.admin, .noScript, .loading, .stale, .stateful],
         summary:
             "Streams the commands that clients run on this node to this connection. Replicated writes do not appear.",
         since: "1.0.0", group: "server",
         handler: monitor),
     Command(
-        name: "ROLE", arity: 1, flags: [.noScript, .loading, .stale, .fast],
+        name: "ROLE", arity: 1, impact: .reads, flags: [.noScript, .loading, .stale, .fast],
         summary:
             "Replies master with this node's replication offset and its connected peers, or slave on a node that follows a Redis server.",
         since: "2.8.12", group: "server", complexity: "O(N) for N peers.",
         conflict: "every node is a master and accepts writes", categories: "@admin @dangerous", handler: role),
     Command(
-        name: "SHUTDOWN", arity: -1, flags: [.admin, .noScript, .loading, .stale, .noMulti, .allowBusy],
+        name: "SHUTDOWN", arity: -1, impact: .endangers("stops the server", unless: ["abort"]),
+        flags: [.admin, .noScript, .loading, .stale, .noMulti, .allowBusy],
         arguments: "[NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]",
         summary:
             "Stops this node after giving its peers time to receive its writes; NOW skips that wait. SAFE and FAILOVER refuse if the node has peers but none is ready for its clients, unless FORCE is given. SAVE and NOSAVE have no effect, because the write-ahead log holds the data.",
@@ -36,13 +37,14 @@ let serverCommands: [Command] = [
         summary: "Reads this node's wall clock, as Unix seconds and microseconds.",
         since: "2.6.0", group: "server", tips: "nondeterministic_output", handler: time),
     Command(
-        name: "WAIT", arity: 3, flags: [.stateful], spread: .wait, arguments: "numreplicas timeout",
+        name: "WAIT", arity: 3, impact: .reads, flags: [.stateful], spread: .wait, arguments: "numreplicas timeout",
         summary:
             "Waits until numreplicas peers have applied this node's earlier writes, or for timeout milliseconds. Replies with how many have.",
         since: "3.0.0", group: "generic", conflict: "counts peers that have applied this connection's writes",
         categories: "@connection", tips: "request_policy:all_shards response_policy:agg_min", handler: wait),
     Command(
-        name: "WAITAOF", arity: 4, flags: [.stateful], spread: .wait, arguments: "numlocal numreplicas timeout",
+        name: "WAITAOF", arity: 4, impact: .reads, flags: [.stateful], spread: .wait,
+        arguments: "numlocal numreplicas timeout",
         summary:
             "Waits until this node's earlier writes are on its own disk (numlocal 1) and on the disks of numreplicas peers, or for timeout milliseconds. Replies with both counts.",
         since: "7.2.0", group: "generic", conflict: "counts peers that have this connection's writes on disk",
@@ -53,11 +55,11 @@ let serverCommands: [Command] = [
         complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "5.0.0", group: "server",
                 handler: moduleHelp),
             Command(
-                name: "LIST", arity: 2, flags: [.admin, .noScript],
+                name: "LIST", arity: 2, impact: .reads, flags: [.admin, .noScript],
                 summary: "Lists ReJSON and search, because libraries look here for these commands, which are built in.",
                 since: "4.0.0", group: "server",
                 tips: "nondeterministic_output_order", handler: moduleList),
@@ -79,7 +81,8 @@ private func moduleRow(
     _ name: StaticString, arity: Int, arguments: StaticString, since: StaticString, summary: StaticString
 ) -> Command {
     Command(
-        name: name, arity: arity, flags: [.admin, .noScript, .noAsyncLoading], arguments: arguments,
+        name: name, arity: arity, impact: .administers, flags: [.admin, .noScript, .noAsyncLoading],
+        arguments: arguments,
         summary: summary,
         since: since, group: "server", handler: moduleRefused)
 }

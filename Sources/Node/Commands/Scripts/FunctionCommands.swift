@@ -20,52 +20,58 @@ let functionCommands: [Command] = [
         complexity: "See each subcommand.",
         subcommands: [
             row(
-                "DELETE", arity: 3, flags: reads.union(.write), arguments: "library-name",
+                "DELETE", arity: 3, impact: .administers, flags: reads.union(.write), arguments: "library-name",
                 summary: "Removes the named library from all nodes.", conflict: removal, handler: delete),
             row(
-                "DUMP", arity: 2, flags: reads, arguments: "",
+                "DUMP", arity: 2, impact: .reads, flags: reads, arguments: "",
                 summary: "Exports the source of every library in the format that FUNCTION RESTORE reads.",
                 complexity: "O(N) for N bytes of source.", conflict: "", handler: dump),
             row(
-                "FLUSH", arity: -2, flags: reads.union(.write), arguments: "[ASYNC | SYNC]",
+                "FLUSH", arity: -2, impact: .endangers("deletes all function libraries"), flags: reads.union(.write),
+                arguments: "[ASYNC | SYNC]",
                 summary: "Removes every library from all nodes. ASYNC and SYNC behave the same.",
                 complexity: "O(N) for N libraries.", conflict: removal, handler: flush),
             row(
-                "HELP", arity: 2, flags: [.loading, .stale], arguments: "",
+                "HELP", arity: 2, impact: .reads, flags: [.loading, .stale], arguments: "",
                 summary: "Lists the subcommands with their arguments.", conflict: "", handler: help),
             row(
-                "KILL", arity: 2, flags: [.noScript, .allowBusy], reach: .kill, spread: .everyHome(.anySucceeds),
+                "KILL", arity: 2, impact: .administers, flags: [.noScript, .allowBusy], reach: .kill,
+                spread: .everyHome(.anySucceeds),
                 arguments: "",
                 summary: "Stops a long-running function on this node and rolls back its writes.", conflict: "",
                 handler: kill),
             row(
-                "LIST", arity: -2, flags: reads, arguments: "[LIBRARYNAME library-name-pattern] [WITHCODE]",
+                "LIST", arity: -2, impact: .reads, flags: reads,
+                arguments: "[LIBRARYNAME library-name-pattern] [WITHCODE]",
                 summary: "Shows each library with its functions and their flags. WITHCODE adds the source.",
                 complexity: "O(N) for N functions.", conflict: "", handler: list),
             row(
-                "LOAD", arity: -3, flags: adds, arguments: "[REPLACE] function-code",
+                "LOAD", arity: -3, impact: .administers, flags: adds, arguments: "[REPLACE] function-code",
                 summary: "Checks a library's source, stores it on all nodes, and replies with its name.",
                 complexity: "O(N) for N bytes of source, plus the library's top-level code.", conflict: laterStays,
                 handler: load),
             row(
-                "RESTORE", arity: -3, flags: adds, arguments: "serialized-value [FLUSH | APPEND | REPLACE]",
+                "RESTORE", arity: -3, impact: .administers, flags: adds,
+                arguments: "serialized-value [FLUSH | APPEND | REPLACE]",
                 summary: "Imports the output of FUNCTION DUMP. By default, fails if one of its libraries exists.",
                 complexity: "O(N) for N bytes of source, plus the libraries' top-level code.", conflict: laterStays,
                 handler: restore),
             row(
-                "STATS", arity: 2, flags: [.noScript, .allowBusy], arguments: "",
+                "STATS", arity: 2, impact: .reads, flags: [.noScript, .allowBusy], arguments: "",
                 summary: "Shows the long-running function, if any, and counts the libraries and functions.",
                 conflict: "", handler: statistics),
         ])
 ]
 
 private func row(
-    _ name: StaticString, arity: Int, flags: CommandFlags, reach: CommandReach? = nil, spread: SpreadRule? = nil,
+    _ name: StaticString, arity: Int, impact: CommandImpact, flags: CommandFlags, reach: CommandReach? = nil,
+    spread: SpreadRule? = nil,
     arguments: StaticString, summary: StaticString,
     complexity: StaticString = "O(1)", conflict: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: arity, flags: flags, reach: reach, spread: spread, arguments: arguments, summary: summary,
+        name: name, arity: arity, impact: impact, flags: flags, reach: reach, spread: spread, arguments: arguments,
+        summary: summary,
         since: "7.0.0",
         group: "scripting", complexity: complexity, conflict: conflict, handler: handler)
 }

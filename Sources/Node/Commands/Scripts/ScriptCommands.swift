@@ -32,16 +32,18 @@ let scriptCommands: [Command] = [
         "Works like FCALL for a function that has the no-writes flag.", since: "7.0.0",
         isReadOnly: true),
     Command(
-        name: "SCRIPT", arity: -2, summary: "Groups the subcommands that store, look up and stop Lua scripts.",
+        name: "SCRIPT", arity: -2,
+        summary: "Groups the subcommands that store, look up and stop Lua scripts.",
         since: "2.6.0",
         group: "scripting", complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "DEBUG", arity: 3, flags: [.noScript], arguments: "<YES | SYNC | NO>",
+                name: "DEBUG", arity: 3, impact: .writes, flags: [.noScript], arguments: "<YES | SYNC | NO>",
                 summary: "Accepts only NO, because a2 has no Lua debugger.", since: "3.2.0", group: "scripting",
                 handler: chooseDebugging),
             Command(
-                name: "EXISTS", arity: -3, flags: [.noScript, .managesScripts], arguments: "sha1 [sha1 ...]",
+                name: "EXISTS", arity: -3, impact: .reads, flags: [.noScript, .managesScripts],
+                arguments: "sha1 [sha1 ...]",
                 summary: "Replies with 1 or 0 for each SHA-1, according to whether EVALSHA would find it.",
                 since: "2.6.0",
                 group: "scripting",
@@ -49,7 +51,8 @@ let scriptCommands: [Command] = [
                     "O(1) per SHA-1.",
                 handler: exists),
             Command(
-                name: "FLUSH", arity: -2, flags: [.noScript, .managesScripts, .mayReplicate],
+                name: "FLUSH", arity: -2, impact: .endangers("deletes all scripts"),
+                flags: [.noScript, .managesScripts, .mayReplicate],
                 arguments: "[ASYNC | SYNC]",
                 summary: "Deletes the scripts of SCRIPT LOAD on all nodes, and those cached by EVAL on this node.",
                 since: "2.6.0",
@@ -58,22 +61,24 @@ let scriptCommands: [Command] = [
                     "removes the loaded scripts that this node knows from all nodes, and scripts cached by EVAL from this node only",
                 handler: flush),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "5.0.0", group: "scripting",
                 handler: help),
             Command(
-                name: "KILL", arity: 2, flags: [.noScript, .allowBusy], reach: .kill, spread: .everyHome(.anySucceeds),
+                name: "KILL", arity: 2, impact: .administers, flags: [.noScript, .allowBusy], reach: .kill,
+                spread: .everyHome(.anySucceeds),
                 summary: "Stops a long-running script on this node and rolls back its writes.", since: "2.6.0",
                 group: "scripting",
                 handler: kill),
             Command(
-                name: "LOAD", arity: 3, flags: [.noScript, .stale, .managesScripts, .mayReplicate], arguments: "script",
+                name: "LOAD", arity: 3, impact: .writes, flags: [.noScript, .stale, .managesScripts, .mayReplicate],
+                arguments: "script",
                 summary: "Compiles a script, stores it on all nodes, and replies with its SHA-1 for EVALSHA.",
                 since: "2.6.0", group: "scripting",
                 complexity: "O(N) for N bytes of source.",
                 conflict: "scripts loaded on any node reach all nodes", handler: load),
             Command(
-                name: "SHOW", arity: 3, flags: [.noScript, .stale, .managesScripts], arguments: "sha1",
+                name: "SHOW", arity: 3, impact: .reads, flags: [.noScript, .stale, .managesScripts], arguments: "sha1",
                 summary: "Replies with the source of the script that EVALSHA would run.", since: "8.0.0",
                 group: "scripting", complexity: "O(N) for N bytes of source.", handler: show),
         ]),
@@ -85,7 +90,8 @@ private func row(
 ) -> Command {
     let common: CommandFlags = [.noScript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys, .runsScript]
     return Command(
-        name: name, arity: -3, flags: common.union(isReadOnly ? .readOnly : .mayReplicate),
+        name: name, arity: -3, impact: isReadOnly ? .reads : .writes,
+        flags: common.union(isReadOnly ? .readOnly : .mayReplicate),
         keys: [KeySpec(countedAt: 2, isReadOnly ? "RO ACCESS" : "RW ACCESS UPDATE")], arguments: arguments,
         summary: summary, since: since, group: "scripting",
         complexity: "The cost of the Lua code and the commands it calls.",

@@ -11,7 +11,7 @@ private let aliasConflict: StaticString = "the later write of an alias wins"
 
 let indexCommands: [Command] = [
     Command(
-        name: "FT.CREATE", arity: -5, flags: [defines, .denyOutOfMemory],
+        name: "FT.CREATE", arity: -5, impact: .administers, flags: [defines, .denyOutOfMemory],
         arguments: """
             index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] [LANGUAGE language] [SCORE score] \
             [STOPWORDS count [word ...]] SCHEMA field [AS name] <TEXT | TAG | NUMERIC | GEO | VECTOR> [option ...]
@@ -20,13 +20,14 @@ let indexCommands: [Command] = [
         since: "8.0.0", group: "search", complexity: "O(1), and O(N) in the background for N keys.",
         conflict: "the later definition of a name wins; equal definitions cause no rebuild", handler: create),
     Command(
-        name: "FT.ALTER", arity: -6, flags: [defines, .denyOutOfMemory],
+        name: "FT.ALTER", arity: -6, impact: .administers, flags: [defines, .denyOutOfMemory],
         arguments: "index SCHEMA ADD field [AS name] <TEXT | TAG | NUMERIC | GEO | VECTOR> [option ...]",
         summary: "Adds fields to an index, which each node then builds again.", since: "8.0.0", group: "search",
         complexity: "O(1), and O(N) in the background for N keys.",
         conflict: "the later definition wins as a whole, so concurrently added fields are lost", handler: alter),
     Command(
-        name: "FT.DROPINDEX", arity: -2, flags: [.write, .walks], reach: .index, spread: .everyHome(.findings),
+        name: "FT.DROPINDEX", arity: -2, impact: .endangers("deletes an index, and with DD its documents"),
+        flags: [.write, .walks], reach: .index, spread: .everyHome(.findings),
         arguments: "index [DD]",
         summary: "Removes an index and its aliases from every node. DD deletes its documents too.",
         since: "8.0.0", group: "search", complexity: "O(1), or with DD O(N) for N documents.",
@@ -39,16 +40,19 @@ let indexCommands: [Command] = [
         name: "FT._LIST", arity: 1, flags: [.readOnly], summary: "Lists the indexes whose keys the user may read.",
         since: "8.0.0", group: "search", complexity: "O(N) for N indexes.", handler: list),
     Command(
-        name: "FT.ALIASADD", arity: 3, flags: [defines, .denyOutOfMemory], arguments: "alias index",
+        name: "FT.ALIASADD", arity: 3, impact: .administers, flags: [defines, .denyOutOfMemory],
+        arguments: "alias index",
         summary: "Gives an index another name.", since: "8.0.0", group: "search", conflict: aliasConflict
     ) { (call) throws(CommandError) in try setAlias(&call, mayExist: false) },
     Command(
-        name: "FT.ALIASUPDATE", arity: 3, flags: [defines, .denyOutOfMemory], arguments: "alias index",
+        name: "FT.ALIASUPDATE", arity: 3, impact: .administers, flags: [defines, .denyOutOfMemory],
+        arguments: "alias index",
         summary: "Gives an index another name, which may have belonged to a different index.", since: "8.0.0",
         group: "search", conflict: aliasConflict
     ) { (call) throws(CommandError) in try setAlias(&call, mayExist: true) },
     Command(
-        name: "FT.ALIASDEL", arity: 2, flags: defines, arguments: "alias", summary: "Removes an alias.", since: "8.0.0",
+        name: "FT.ALIASDEL", arity: 2, impact: .administers, flags: defines, arguments: "alias",
+        summary: "Removes an alias.", since: "8.0.0",
         group: "search", conflict: "a concurrent write of the alias survives", handler: deleteAlias),
 ]
 

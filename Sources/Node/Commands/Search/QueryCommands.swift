@@ -42,7 +42,7 @@ let queryCommands: [Command] = [
                 summary: "Frees the rows that a cursor still has.", since: "8.0.0", group: "search",
                 handler: deleteCursor),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "8.0.0", group: "search",
                 handler: cursorHelp),
             Command(

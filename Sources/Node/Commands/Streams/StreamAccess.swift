@@ -17,7 +17,8 @@ func streamRow(
 }
 
 let streamHelpRow = Command(
-    name: "HELP", arity: 2, flags: [.loading, .stale], summary: "Lists the subcommands with their arguments.",
+    name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
+    summary: "Lists the subcommands with their arguments.",
     since: "5.0.0", group: "stream"
 ) { call in call.replyHelpFromRows() }
 

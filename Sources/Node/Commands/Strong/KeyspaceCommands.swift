@@ -14,7 +14,7 @@ let keyspaceCommands: [Command] = [
         since: "0.9.0", group: "a2", complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "ADOPT", arity: -3, flags: changing,
+                name: "ADOPT", arity: -3, impact: .administers, flags: changing,
                 arguments:
                     "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]] [PAUSE milliseconds] [FORCE]",
                 summary:
@@ -22,28 +22,29 @@ let keyspaceCommands: [Command] = [
                 since: "0.10.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
                 conflict: "all members must be up", handler: create),
             Command(
-                name: "CREATE", arity: -3, flags: changing,
+                name: "CREATE", arity: -3, impact: .administers, flags: changing,
                 arguments: "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]]",
                 summary:
                     "Makes the keys with a prefix strong, or without PREFIX a whole database. No such key may exist yet (see ADOPT), and all members must be up. Every region gets a copy. With three regions, the loss of one costs nothing. With two, one of them commits: its loss stops the keyspace, and RECOVER in the other may lack the last writes. GLOBAL then waits for both regions, so it stops while either is down, and loses no write. LOCAL waits only for the owner's region, whose loss may take the last writes.",
                 since: "0.9.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
                 conflict: "of two overlapping keyspaces at most one is created", handler: create),
             Command(
-                name: "DROP", arity: -3, flags: changing.union(.mayReplicate), reach: .drop, arguments: "name [FORCE]",
+                name: "DROP", arity: -3, impact: .endangers("deletes a strong keyspace, and with FORCE its keys"),
+                flags: changing.union(.mayReplicate), reach: .drop, arguments: "name [FORCE]",
                 summary:
                     "Deletes a keyspace and its keys. With FORCE it needs no quorum, and nodes that have not heard of the drop may still acknowledge writes.",
                 since: "0.9.0", group: "a2", handler: drop),
             Command(
-                name: "HELP", arity: 2, flags: [.loading, .stale],
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "0.9.0", group: "a2"
             ) { $0.replyHelpFromRows() },
             Command(
-                name: "INFO", arity: 3, flags: [showing, .relayable], arguments: "name",
+                name: "INFO", arity: 3, impact: .reads, flags: [showing, .relayable], arguments: "name",
                 summary: "Shows a keyspace's owner, its voters with their lag, and the failures that they survive.",
                 since: "0.9.0", group: "a2", conflict: "shows the keyspace as this node sees it",
                 categories: "@dangerous", tips: "nondeterministic_output", handler: info),
             Command(
-                name: "LIST", arity: 2, flags: [showing, .relayable],
+                name: "LIST", arity: 2, impact: .reads, flags: [showing, .relayable],
                 summary: "Shows every keyspace, as A2.KEYSPACE INFO does.",
                 since: "0.9.0", group: "a2", complexity: "O(N) for N keyspaces.",
                 conflict: "shows the keyspaces as this node sees them", categories: "@dangerous",
@@ -53,30 +54,34 @@ let keyspaceCommands: [Command] = [
                 summary: "Names the strong keyspace of a key in the selected database, or replies null for a CRDT key.",
                 since: "0.9.0", group: "a2", handler: keyspaceOfKey),
             Command(
-                name: "OWNER", arity: 4, flags: changing, arguments: "name <node | AUTO>",
+                name: "OWNER", arity: 4, impact: .administers, flags: changing, arguments: "name <node | AUTO>",
                 summary:
                     "Hands a keyspace over to a voter and keeps it there. With AUTO the owner follows the traffic.",
                 since: "0.9.0", group: "a2", handler: owner),
             Command(
-                name: "RECOVER", arity: 4, flags: changing, arguments: "name FORCE",
+                name: "RECOVER", arity: 4,
+                impact: .endangers("continues from one copy, which may lack acknowledged writes"), flags: changing,
+                arguments: "name FORCE",
                 summary:
                     "Continues a keyspace from the best log in reach after its quorum is lost for good. Acknowledged writes that are missing or unreadable there are lost.",
                 since: "0.9.0", group: "a2", complexity: "O(N) for N bytes of snapshot and log.",
                 conflict: "run it on one node only", handler: recover),
             Command(
-                name: "RELEASE", arity: -3, flags: changing, arguments: "name [PAUSE milliseconds]",
+                name: "RELEASE", arity: -3, impact: .administers, flags: changing,
+                arguments: "name [PAUSE milliseconds]",
                 summary:
                     "Turns the keys of a keyspace into CRDT keys while clients use them, and removes the keyspace. It changes nothing if their commands would wait for longer than PAUSE.",
                 since: "0.10.0", group: "a2", complexity: "O(N) for N keys in the keyspace.",
                 conflict: "all members must be up", handler: release),
             Command(
-                name: "VOTERS", arity: -4, flags: changing, arguments: "name <node [node ...] | AUTO>",
+                name: "VOTERS", arity: -4, impact: .administers, flags: changing,
+                arguments: "name <node [node ...] | AUTO>",
                 summary: "Replaces the voters of a keyspace. With AUTO they follow the members of the cluster.",
                 since: "0.9.0", group: "a2", complexity: "O(N) for N bytes that new voters have to copy.",
                 handler: voters),
         ]),
     Command(
-        name: "A2.READ", arity: 2, flags: [.noScript, .noMulti, .loading, .stale, .fast, .stateful],
+        name: "A2.READ", arity: 2, impact: .reads, flags: [.noScript, .noMulti, .loading, .stale, .fast, .stateful],
         arguments: "<CONSISTENT | LOCAL | NEAREST>",
         summary:
             "Chooses who answers this connection's reads of strong keys: the owner with a quorum, a voter of this region, or the nearest voter. The last two may lag, but never behind what the connection has seen.",

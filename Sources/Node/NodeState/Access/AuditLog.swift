@@ -88,6 +88,10 @@ public final class AuditLog: Sendable {
         _ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session,
         outcome: AuditEntry.Outcome, nowMilliseconds: Int64
     ) {
+        let impact = command.pointee.impact.ofCall { word in
+            (1..<arguments.count).contains { arguments.isWord($0, word) }
+        }
+        guard impact.isAudited else { return }
         let words = SlowLog.trimmed(arguments) { command.pointee.hidesInAudit($0, of: arguments) }
         let database = session.database == 0 ? "" : " (database \(session.database))"
         add(
@@ -127,27 +131,6 @@ public final class AuditLog: Sendable {
 }
 
 extension CommandSpec {
-    /// Commands without the flag `admin` that destroy data or replace code.
-    private static let destructive: Set = [
-        "flushall", "flushdb", "swapdb", "script|flush", "script|kill", "function|load", "function|delete",
-        "function|flush", "function|restore", "function|kill",
-    ]
-
-    /// Commands with that flag which tools repeat, and which change nothing.
-    private static let routine: Set = [
-        "acl|list", "acl|users", "acl|getuser", "acl|dryrun", "a2.relay", "a2.export", "replconf", "role",
-        "config|get", "client|list", "client|no-evict", "module|list", "slowlog|len", "latency|doctor", "latency|graph",
-        "latency|histogram", "latency|history", "latency|latest", "commandlog|get", "commandlog|len", "hotkeys|get",
-        "cluster|peers", "cluster|replicas",
-    ]
-
-    /// An administrative command is audited unless its row says that it only reads.
-    mutating func markIfAudited() {
-        let administers = flags.contains(.admin) && flags.isDisjoint(with: [.readOnly, .relayable, .informative])
-        guard administers && !Self.routine.contains(fullName) || Self.destructive.contains(fullName) else { return }
-        flags.insert(.audited)
-    }
-
     /// Unlike a monitor, the audit log has to show which user got which rights.
     fileprivate func hidesInAudit(_ index: Int, of arguments: Arguments) -> Bool {
         switch fullName {

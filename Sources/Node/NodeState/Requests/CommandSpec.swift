@@ -80,7 +80,7 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let guardsScriptWrites = CommandFlags(rawValue: 1 << 52)
     /// Only looks at its keys, or replaces them whole, so the values of cold keys may stay on disk.
     public static let ignoresValues = CommandFlags(rawValue: 1 << 55)
-    /// Recorded in the `AuditLog`. The table sets this flag.
+    /// A call may be recorded in the `AuditLog`. This flag follows from the row's `CommandImpact`.
     public static let audited = CommandFlags(rawValue: 1 << 58)
 
     public static let managesSystemKeys: CommandFlags = [.managesScripts, .managesUsers, .managesIndexes]
@@ -231,6 +231,7 @@ public struct CommandSpec: Sendable {
     public let name: StaticString
     public let keys: [KeySpec]
     public let spread: SpreadRule
+    public let impact: CommandImpact
     /// Redis' notation: `key value [NX | XX] [EX seconds | KEEPTTL]`.
     public let arguments: StaticString
     public let summary: StaticString
@@ -254,7 +255,8 @@ public struct CommandSpec: Sendable {
     }
 
     public init(
-        name: StaticString, arity: Int, flags: CommandFlags, reach: CommandReach? = nil, spread: SpreadRule? = nil,
+        name: StaticString, arity: Int, impact: CommandImpact?, flags: CommandFlags, reach: CommandReach? = nil,
+        spread: SpreadRule? = nil,
         keys: [KeySpec], arguments: StaticString,
         summary: StaticString, since: StaticString, group: StaticString, complexity: StaticString,
         conflict: StaticString, categories: StaticString, tips: StaticString,
@@ -262,7 +264,13 @@ public struct CommandSpec: Sendable {
     ) {
         self.name = name
         self.arity = arity
-        self.flags = flags
+        // A container runs nothing, but a newer server may know further subcommands.
+        let isPureContainer = !subcommands.isEmpty && arity == -2
+        guard
+            let impact = impact ?? (isPureContainer ? .writes : CommandImpact(implying: flags, hasKeys: !keys.isEmpty))
+        else { preconditionFailure("the row \(name) has to state its impact") }
+        self.impact = impact
+        self.flags = impact.isAudited ? flags.union(.audited) : flags
         self.keys = keys
         hasKeys = !keys.isEmpty
         let isQuota = group.description == "quota"

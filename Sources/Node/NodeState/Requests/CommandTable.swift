@@ -25,10 +25,8 @@ public struct CommandTable: Equatable, @unchecked Sendable {
                 row.subcommands[position].index = index
                 row.subcommands[position].parent = parent
                 row.subcommands[position].flags.formUnion(inherited)
-                row.subcommands[position].markIfAudited()
                 index += 1
             }
-            if !row.isContainer { row.markIfAudited() }
             row.settleSubcommands()
             rows.append(row)
         }

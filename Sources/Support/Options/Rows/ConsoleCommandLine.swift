@@ -74,7 +74,7 @@ extension Subcommand {
             "fail", letter: "e", section: "Execution",
             "Exit at the first error, with a nonzero status. This is the default."),
         CommandFlag("no-fail", section: "Execution", "Continue after errors, and exit with status 0."),
-        CommandFlag("read-only", section: "Execution", "Block write commands."),
+        CommandFlag("read-only", section: "Execution", "Send only commands that are known to read."),
         CommandFlag(
             "yes", section: "Execution",
             "Do not confirm destructive commands or pasted lines."),

@@ -19,6 +19,8 @@ struct Catalog: Sendable {
         var complexity = ""
         var conflict = ""
         var isWrite = false
+        /// The impact according to the server's flags. Only its `readonly` on a command with keys promises that nothing changes.
+        var flaggedImpact = CommandImpact.writes
         /// Key positions: first, last (negative from the end) and step; 0 for none.
         var keys = (first: 0, last: 0, step: 0)
 
@@ -74,6 +76,18 @@ struct Catalog: Sendable {
         return entries[first].map { ($0, 1) }
     }
 
+    /// Redis has no flag for commands that change the server, so a2's own row decides wherever there is one.
+    func impact(of words: [[UInt8]]) -> CommandImpact {
+        var row = words.first?.withView { CommandTable.shared.find($0) }
+        if let container = row, container.pointee.isContainer, words.count > 1 {
+            row = words[1].withView { container.pointee.subcommand(named: $0) }
+        }
+        guard let row else { return find(words.prefix(2).map(\.text))?.entry.flaggedImpact ?? .writes }
+        return row.pointee.impact.ofCall { word in
+            words.dropFirst().contains { $0.withView { $0.equalsIgnoringCase(word) } }
+        }
+    }
+
     // MARK: From the server
 
     /// Replaces the entries with the reply of COMMAND DOCS, keeping known flags and key positions.
@@ -90,6 +104,7 @@ struct Catalog: Sendable {
         var entry = Entry(name: name)
         if let known = former[name] {
             entry.isWrite = known.isWrite
+            entry.flaggedImpact = known.flaggedImpact
             entry.keys = known.keys
         }
         entry.summary = pair.value["summary"]?.text ?? ""
@@ -116,11 +131,17 @@ struct Catalog: Sendable {
         guard let fields = row.elements, fields.count >= 6, let text = fields[0].text else { return }
         let name = text.uppercased().replacingBars
         var entry = entries[name] ?? Entry(name: name)
-        entry.isWrite = fields[2].elements?.contains { $0.text == "write" } ?? false
+        let flags = Set((fields[2].elements ?? []).compactMap(\.text))
+        entry.isWrite = flags.contains("write")
         entry.keys = (
             Int(clamping: fields[3].integer ?? 0), Int(clamping: fields[4].integer ?? 0),
             Int(clamping: fields[5].integer ?? 0)
         )
+        if flags.contains("admin") {
+            if !name.contains(" ") { entry.flaggedImpact = .endangers("administers the server") }
+        } else if flags.contains("readonly"), !entry.isWrite, entry.keys.first > 0 {
+            entry.flaggedImpact = .reads
+        }
         entries[name] = entry
         if fields.count > 9 { for row in fields[9].elements ?? [] { readCommand(row) } }
     }

@@ -1,6 +1,7 @@
 /// Executes lines: console commands, server commands and confirmations.
 import A2Base
 import A2CEdit
+import A2NodeState
 import A2OS
 import A2Options
 import A2RESP
@@ -209,7 +210,11 @@ extension ConsoleSession {
     func refusal(of words: [[UInt8]], on connection: Connection) throws(CallFailure) -> String? {
         if settings.isReadOnly, let reason = try writes(words, on: connection) { return reason }
         guard !settings.isSure, let askLine else { return nil }
-        var danger = Caution.danger(words, isCluster: catalog.isOfA2)
+        var danger: String?
+        if case .endangers(let text, _) = catalog.impact(of: words) {
+            let isReplicated = catalog.isOfA2 && catalog.find(words.prefix(2).map(\.text))?.entry.isWrite == true
+            danger = text.description + (isReplicated ? ", on all nodes" : "")
+        }
         if danger == nil, words.count > 1, String(decoding: words[0], as: UTF8.self).uppercased() == "KEYS",
             !prompt.isInTransaction
         {
@@ -229,13 +234,10 @@ extension ConsoleSession {
         if !catalog.knowsFlags, !prompt.isInTransaction {
             catalog.readCommands(try ask([Array("COMMAND".utf8)], on: connection))
         }
-        let name = texts.first?.uppercased() ?? ""
-        let isScript = ["EVAL", "EVALSHA", "FCALL", "FUNCTION", "SCRIPT"].contains(name)
-        let isWrite = catalog.find(texts)?.entry.isWrite ?? true
-        let isKnown = catalog.find(texts) != nil
-        if !isKnown { return "read-only: '\(name)' is not known to only read" }
-        if isWrite || isScript || Caution.changesServer(words) { return "read-only: \(name) is refused" }
-        return nil
+        guard let entry = catalog.find(texts)?.entry else {
+            return "read-only: '\(texts.first?.uppercased() ?? "")' is not known to only read"
+        }
+        return catalog.impact(of: words).onlyReads && !entry.isWrite ? nil : "read-only: \(entry.name) is refused"
     }
 
     // MARK: Pipes
