@@ -128,21 +128,29 @@ extension NodeHarness {
         #expect(Transcript.shown(reply) == "-Timeout limit was reached")
     }
 
-    @Test("A user needs every key under the prefixes, and must be able to write them for DD")
+    @Test("A user needs every key under the prefixes, and must be able to write them to change the index")
     func users() {
         _ = harness("HSET", "d1", "g", "a")
         let readers = [
             "~d*": true, "%R~*": true, "~d1": false, "~d1*": false, "~d\\*": false, "~d?*": false, "%W~d*": false,
         ]
+        let changes = [
+            "FT.DROPINDEX i", "FT.DROPINDEX i DD", "FT.ALIASUPDATE a i", "FT.ALIASADD b i", "FT.ALIASDEL a",
+            "FT.ALTER i SCHEMA ADD more TAG", "FT.CREATE other PREFIX 1 d SCHEMA g TAG",
+        ]
+        _ = harness.line("FT.ALIASADD a i")
         for (rule, mayRead) in readers.sorted(by: { $0.key < $1.key }) {
             #expect(harness("ACL", "SETUSER", "u", "reset", "on", "nopass", "+@all", rule) == "+OK")
             _ = harness("AUTH", "u", "x")
-            for request in ["FT.SEARCH i *", "FT.AGGREGATE i *", "FT.INFO i", "FT.ALIASUPDATE a i"] {
+            for request in ["FT.SEARCH i *", "FT.AGGREGATE i *", "FT.INFO i"] {
                 #expect(harness.line(request).hasPrefix("-NOPERM") != mayRead, "\(rule): \(request)")
             }
             #expect(harness.line("FT._LIST") == (mayRead ? "*1|$1|i" : "*0"))
             if rule == "~d*" { #expect(harness.line("FT.CREATE all SCHEMA g TAG").hasPrefix("-NOPERM")) }
-            if rule != "~d*" { #expect(harness.line("FT.DROPINDEX i DD").hasPrefix("-NOPERM")) }
+            if rule == "~d*" { #expect(harness.line("FT.ALIASUPDATE a i") == "+OK") }
+            for request in changes where rule != "~d*" {
+                #expect(harness.line(request).hasPrefix("-NOPERM"), "\(rule): \(request)")
+            }
             _ = harness("AUTH", "default", "x")
         }
     }

@@ -31,7 +31,8 @@ let indexCommands: [Command] = [
         arguments: "index [DD]",
         summary: "Removes an index and its aliases from every node. DD deletes its documents too.",
         since: "8.0.0", group: "search", complexity: "O(1), or with DD O(N) for N documents.",
-        conflict: "a concurrent definition survives, and so do concurrent writes to documents", handler: walkIndex),
+        conflict: "a concurrent definition survives, and so do concurrent writes to documents",
+        categories: "@dangerous", handler: walkIndex),
     Command(
         name: "FT.INFO", arity: 2, flags: [.readOnly, .walks], reach: .index, spread: .everyHome(.findings),
         arguments: "index", summary: "Describes an index and counts its documents. It waits until the index is built.",
@@ -62,7 +63,7 @@ private let aliasCountMax = 4096
 
 extension Invocation {
     private func requireAccess(to index: StoredIndex?) throws(CommandError) {
-        if (index as? SearchIndex)?.isAllowed(.read, to: session, command, arguments) == false { throw .indexDenied }
+        try (index as? SearchIndex)?.requireAccess(by: session, command, arguments)
     }
 
     fileprivate func store(_ index: SearchIndex) throws(CommandError) {
@@ -110,7 +111,7 @@ private func alter(_ call: inout Invocation) throws(CommandError) {
 private func list(_ call: inout Invocation) throws(CommandError) {
     let all = call.session.database == DerivedIndex.database ? call.node.cluster.indexes.contents.indexes : []
     let visible = all.filter {
-        ($0 as? SearchIndex)?.isAllowed(.read, to: call.session, call.command, call.arguments) == true
+        ($0 as? SearchIndex)?.isAllowed(to: call.session, call.command, call.arguments) == true
     }
     call.reply.set(visible.count)
     for index in visible { call.reply.bulk(bytes: index.name) }

@@ -37,8 +37,7 @@ class IndexTask {
             // Libraries test for an index by these texts.
             throw isInfo ? .fixed("Unknown index name") : drops ? .fixed("Unknown Index name") : .noIndex(arguments[1])
         }
-        let use: KeyUse = drops && IndexCall.needsDocuments(command, arguments) ? .both : .read
-        guard index.isAllowed(use, to: session, command, arguments) else { throw .indexDenied }
+        try index.requireAccess(by: session, command, arguments)
         if isInfo { return CensusTask(index, setting) }
         if drops { return try DropTask(arguments, index, setting) }
         let aggregates = ByteView(command.pointee.name) == ByteView("FT.AGGREGATE")

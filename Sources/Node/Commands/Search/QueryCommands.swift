@@ -279,7 +279,7 @@ private final class QueryCursor: StoredCursor, @unchecked Sendable {
 extension Invocation {
     fileprivate func takeCursor() throws(CommandError) -> (id: Int64, cursor: QueryCursor)? {
         guard let index = node.cluster.indexes.index(arguments[2], for: session) else { throw .noIndex(arguments[2]) }
-        guard index.isAllowed(.read, to: session, command, arguments) else { throw .indexDenied }
+        try index.requireAccess(by: session, command, arguments)
         guard let id = arguments[3].canonicalInteger else { throw .fixed("Bad cursor ID") }
         let user = session.user.name
         let taken = node.cluster.indexes.takeCursor(id, node.memory) { stored in

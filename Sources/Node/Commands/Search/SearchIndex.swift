@@ -45,16 +45,21 @@ final class SearchIndex: StoredIndex, @unchecked Sendable {
 
     var documentType: ValueType { schema.keyType == .hash ? .hash : .json }
 
-    /// These commands name no key, so the usual check would let any user pass.
-    func isAllowed(_ use: KeyUse, to session: borrowing Session, _ command: Command.Reference, _ arguments: Arguments)
-        -> Bool
-    {
-        session.access?.allows(command, arguments, prefixes: prefixes, use) ?? true
+    /// These commands name no key, so the usual check would let any user pass. A change of the index affects every reader of
+    /// its keys, so it needs the permission to write them.
+    func isAllowed(to session: borrowing Session, _ command: Command.Reference, _ arguments: Arguments) -> Bool {
+        let use: KeyUse = command.pointee.flags.mayWrite ? .both : .read
+        return session.access?.allows(command, arguments, prefixes: prefixes, use) ?? true
     }
-}
 
-extension CommandError {
-    static let indexDenied = CommandError.fixed("NOPERM User does not have the required permissions to query the index")
+    func requireAccess(by session: borrowing Session, _ command: Command.Reference, _ arguments: Arguments)
+        throws(CommandError)
+    {
+        if isAllowed(to: session, command, arguments) { return }
+        throw command.pointee.flags.mayWrite
+            ? .fixed("NOPERM User does not have the required permissions to change the index")
+            : .fixed("NOPERM User does not have the required permissions to query the index")
+    }
 }
 
 /// Turns an error of the module Search into a reply.
