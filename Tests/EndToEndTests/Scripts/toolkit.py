@@ -35,6 +35,10 @@ def tokens():
         assert text.encode() not in kept, text
     assert "NOAUTH" in eu(f"a2 console -p {eu.port} --insecure A2.INVITE n {fingerprint} 9 x", 4)
     assert impostor.call(f"A2.INVITE n {hashlib.sha256(b's').hexdigest()} 1 payload") == b"OK"
+    assert "A2.REDEEM (node us, invited by default)" in eu("a2 console A2.AUDIT")
+    assert impostor.call("ACL SETUSER inviter on >p +a2.invite") == b"OK"
+    inviter = Client(impostor.port)
+    assert inviter("AUTH inviter p") == b"OK" and "'acl|setuser'" in inviter(f"A2.INVITE n {fingerprint} 9 x")
     assert "only over TLS" in impostor.call("A2.REDEEM s", "0" * 128)
     # The passing of time is what is tested, and more of it changes nothing.
     time.sleep(1.01)

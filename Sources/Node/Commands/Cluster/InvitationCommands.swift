@@ -9,7 +9,7 @@ let invitationCommands: [Command] = [
         name: "A2.INVITE", arity: 5, impact: .administers, flags: [.admin, .noScript, .noMulti, .stateful],
         arguments: "name secret-sha256 seconds payload",
         summary:
-            "Keeps a payload in this node's memory until A2.REDEEM fetches it or it expires. Replaces an earlier invitation of the same name. Used by a2 cluster add.",
+            "Keeps a payload in this node's memory until A2.REDEEM fetches it or it expires. Replaces an earlier invitation of the same name. Used by a2 cluster add. Requires permission for ACL SETUSER.",
         since: "0.9.0", group: "a2", conflict: "affects only this node", handler: invite),
     Command(
         name: "A2.REDEEM", arity: 3, impact: .writes, flags: [.noAuth, .noScript, .noMulti, .stateful],
@@ -21,6 +21,8 @@ let invitationCommands: [Command] = [
 
 @Sendable
 private func invite(_ call: inout Invocation) throws(CommandError) {
+    // A member gets all keys and can edit all users.
+    try call.requirePermission(for: "ACL", "SETUSER", "default")
     let arguments = call.arguments
     guard arguments[1].count <= 255, arguments[4].count <= 64 << 10 else {
         throw .fixed("ERR the name or the payload is too long")
@@ -33,7 +35,8 @@ private func invite(_ call: inout Invocation) throws(CommandError) {
     let seconds = try arguments.integer(3)
     guard 1...86_400 ~= seconds else { throw .fixed("ERR an invitation lasts between 1 and 86400 seconds") }
     let invitation = Invitation(
-        name: arguments[1].string, secretDigest: digest, lifetimeMilliseconds: seconds * 1000,
+        name: arguments[1].string, inviter: call.session.user.name.text, secretDigest: digest,
+        lifetimeMilliseconds: seconds * 1000,
         payload: arguments[4].array)
     call.effect = .host(.invite(invitation))
 }

@@ -53,7 +53,7 @@ extension Invocation {
     }
 
     /// Keeps a command from being a way around the rule for another one.
-    fileprivate func requirePermission(for words: String...) throws(CommandError) {
+    func requirePermission(for words: String...) throws(CommandError) {
         var refusal: CommandError?
         Transaction(words: words.map { Array($0.utf8) }).forEach { command, arguments in
             refusal = node.refusal(

@@ -59,6 +59,8 @@ public struct PeerWaitRequest: Sendable {
 /// A payload that a node hands out once, to the client that knows the secret.
 public struct Invitation: Sendable {
     public let name: String
+    /// The user who sent A2.INVITE.
+    public let inviter: String
     /// SHA-256, in hexadecimal digits.
     public let secretDigest: [UInt8]
     public let lifetimeMilliseconds: Int64

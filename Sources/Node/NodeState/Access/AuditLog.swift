@@ -107,6 +107,14 @@ public final class AuditLog: Sendable {
                 outcome: .loginFailed))
     }
 
+    /// The joiner has not logged in, so the entry names the user who invited it.
+    public func addRedemption(of name: String, inviter: String, _ session: borrowing Session, nowMilliseconds: Int64) {
+        add(
+            AuditEntry(
+                unixMilliseconds: nowMilliseconds, user: "(invitation)", address: session.address.text,
+                command: "A2.REDEEM (node \(name), invited by \(inviter))", outcome: .accepted))
+    }
+
     private func add(_ entry: AuditEntry) {
         let wake: (@Sendable () -> Void)? = state.withLock { state in
             guard let entry = entry.isRefusal ? Self.limited(entry, &state) : entry else { return nil }

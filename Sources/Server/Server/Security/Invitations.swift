@@ -52,6 +52,9 @@ extension ProcessState {
         logger.notice(
             "an invitation was redeemed: this address now has the cluster's secrets",
             ["name": .text(found.name), "address": .text(connection.pointee.address)])
+        node.users.audit.addRedemption(
+            of: found.name, inviter: found.inviter, connection.session.pointee,
+            nowMilliseconds: SystemClock.wallMilliseconds)
         secrets?.joiners.post(SecretControl.Joiner(invitation: found, key: key, reply: reply))
     }
 }
