@@ -187,8 +187,20 @@ def audit_to_pipe():
     node.kill()
 
 
+def audit_under_flood():
+    node = Node(f"--ephemeral --audit-file {os.path.abspath('flood.log')}", number=9)
+    client = Client(node.port)
+    until(lambda: client("FLUSHALL") == b"OK")
+    for _ in range(1001):
+        assert client("SCRIPT FLUSH") == b"OK"
+    node.stop()
+    counts = [entry["count"] for entry in map(json.loads, open("flood.log")) if entry["command"] == "SCRIPT FLUSH"]
+    assert sum(counts) == 1001 and len(counts) < 100, counts
+
+
 def settings_and_audit():
     audit_to_pipe()
+    audit_under_flood()
     first, second = Cluster(2, "--timeout 500 --log-segment-bytes 1mb", peers="earlier").nodes
     config = lambda line, status=0: tool(f"cluster config {line} --node :{first.port}", status)
     timeout = lambda node: node.call("CONFIG GET timeout")[1]

@@ -17,7 +17,7 @@ let historyCommands: [Command] = [
         name: "A2.AUDIT", arity: -1, impact: .reads, flags: [flags.union(.readsAllKeys), .relayable],
         arguments: "[since-unix-ms]",
         summary:
-            "Shows the last 1000 administrative and destructive commands of this node's clients, and the last 1000 refusals and failed logins. Requires read access to all keys.",
+            "Shows the last 1000 administrative and destructive commands of this node's clients, and the last 1000 refusals and failed logins. Repetitions are counted in one entry. Requires read access to all keys.",
         since: "0.10.0", group: "a2", complexity: "O(N) for N entries.",
         conflict: "covers only this node", tips: "nondeterministic_output", handler: audit),
     Command(
@@ -60,13 +60,16 @@ private func events(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func audit(_ call: inout Invocation) throws(CommandError) {
     let since = try call.onlyNumber(default: 0)
-    let entries = call.node.users.audit.latest.filter { $0.unixMilliseconds >= since }
+    let entries = call.node.users.audit.latest.filter {
+        $0.unixMilliseconds >= since - ($0.count > 1 ? AuditEntry.repeatMillisecondsMax : 0)
+    }
     call.reply.array(entries.count)
     for entry in entries {
-        call.reply.map(5)
+        call.reply.map(6)
         call.reply.field("unix-ms", entry.unixMilliseconds)
         for text in ["user", entry.user, "address", entry.address] { call.reply.bulk(text) }
         for text in ["command", entry.command, "outcome", entry.outcome.rawValue] { call.reply.bulk(text) }
+        call.reply.field("count", Int64(entry.count))
     }
 }
 

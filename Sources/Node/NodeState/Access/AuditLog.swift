@@ -14,6 +14,19 @@ public struct AuditEntry: Sendable {
     public let address: String
     public let command: String
     public let outcome: Outcome
+    /// How often the client has done this in a row, from `unixMilliseconds` on.
+    public fileprivate(set) var count = 1
+
+    /// A later repetition gets an entry of its own, so that its time is known.
+    public static let repeatMillisecondsMax: Int64 = 60_000
+
+    fileprivate func isRepeated(by next: AuditEntry) -> Bool {
+        user == next.user && address == next.address && command == next.command && outcome == next.outcome
+            && 0...Self.repeatMillisecondsMax ~= next.unixMilliseconds &- unixMilliseconds
+    }
+
+    /// The user and the name of the command.
+    fileprivate var source: [String] { [user, command.prefix { $0 != " " }.lowercased()] }
 
     /// Any client can cause these at will.
     fileprivate var isRefusal: Bool { outcome == .rejected || outcome == .loginFailed }
@@ -22,7 +35,7 @@ public struct AuditEntry: Sendable {
         let json: JSONValue = [
             "time": .text(String(unixMilliseconds: unixMilliseconds)), "unix-ms": .integer(unixMilliseconds),
             "node": .text(node), "user": .text(user), "address": .text(address), "command": .text(command),
-            "outcome": .text(outcome.rawValue),
+            "outcome": .text(outcome.rawValue), "count": .number(count),
         ]
         return json.text + "\n"
     }
@@ -36,23 +49,61 @@ extension AuditEntry {
         self.init(
             unixMilliseconds: time, user: json["user"]?.string ?? "", address: json["address"]?.string ?? "",
             command: json["command"]?.string ?? "", outcome: outcome)
+        count = Int(Int32(clamping: json["count"]?.int64 ?? 1))
+    }
+}
+
+/// The entries that a node keeps in memory. The user and command with the most entries make room, so that a flood of one
+/// command displaces no other.
+private struct KeptEntries {
+    private(set) var entries: [AuditEntry] = []
+    /// The `source` of each entry, and how many entries each source has.
+    private var sources: [[String]] = []
+    private var counts: [[String]: Int] = [:]
+
+    private static let countMax = 1000
+
+    mutating func add(_ entry: AuditEntry) {
+        if entries.last?.isRepeated(by: entry) == true {
+            entries[entries.count - 1].count += entry.count
+            return
+        }
+        let source = entry.source
+        entries.append(entry)
+        sources.append(source)
+        counts[source, default: 0] += 1
+        guard entries.count > Self.countMax, let most = counts.values.max(),
+            let index = sources.firstIndex(where: { counts[$0] == most })
+        else { return }
+        entries.remove(at: index)
+        counts[sources.remove(at: index)] = most > 1 ? most - 1 : nil
     }
 }
 
 public final class AuditLog: Sendable {
     private struct State {
         /// Kept apart, so that a flood of refusals displaces no command.
-        var commands: ArraySlice<AuditEntry> = []
-        var refusals: ArraySlice<AuditEntry> = []
+        var commands = KeptEntries()
+        var refusals = KeptEntries()
         var refusalsOfMinute = (minute: Int64(0), count: 0)
         var unwritten: [AuditEntry] = []
+        /// The writer has a copy of these first entries of `unwritten`, so their counts must not change.
+        var takenCount = 0
         var lostCount = 0
         var wakeWriter: (@Sendable () -> Void)?
 
         mutating func keep(_ entry: AuditEntry) {
-            if entry.isRefusal { refusals.append(entry) } else { commands.append(entry) }
-            if commands.count > AuditLog.keptMax { commands.removeFirst() }
-            if refusals.count > AuditLog.keptMax { refusals.removeFirst() }
+            if entry.isRefusal { refusals.add(entry) } else { commands.add(entry) }
+        }
+
+        mutating func enqueue(_ entry: AuditEntry) {
+            if unwritten.count > takenCount, unwritten.last?.isRepeated(by: entry) == true {
+                unwritten[unwritten.count - 1].count += 1
+            } else if unwritten.count < AuditLog.unwrittenMax {
+                unwritten.append(entry)
+            } else {
+                lostCount += 1
+            }
         }
     }
 
@@ -60,13 +111,14 @@ public final class AuditLog: Sendable {
     /// Why the file cannot be written.
     public let failure = Guarded<String?>(nil)
 
-    private static let keptMax = 1000
     private static let unwrittenMax = 20_000
     private static let refusalsPerMinute = 100
 
     /// In order of time.
     public var latest: [AuditEntry] {
-        state.withLock { $0.commands + $0.refusals }.sorted { $0.unixMilliseconds < $1.unixMilliseconds }
+        state.withLock { $0.commands.entries + $0.refusals.entries }.sorted {
+            $0.unixMilliseconds < $1.unixMilliseconds
+        }
     }
 
     /// The entries that the file will never get, because too many were waiting for it.
@@ -79,9 +131,17 @@ public final class AuditLog: Sendable {
         }
     }
 
-    public var unwritten: [AuditEntry] { state.withLock { $0.unwritten } }
+    public var hasUnwritten: Bool { state.withLock { !$0.unwritten.isEmpty } }
 
-    public func noteWritten(count: Int) { state.withLock { $0.unwritten.removeFirst(count) } }
+    /// The entries stay until `noteWritten`.
+    public func takeUnwritten() -> [AuditEntry] {
+        state.withLock { state in
+            state.takenCount = state.unwritten.count
+            return state.unwritten
+        }
+    }
+
+    public func noteWritten() { state.withLock { $0.unwritten.removeFirst(exchange(&$0.takenCount, with: 0)) } }
 
     @inline(never)
     public func add(
@@ -118,10 +178,12 @@ public final class AuditLog: Sendable {
     private func add(_ entry: AuditEntry) {
         let wake: (@Sendable () -> Void)? = state.withLock { state in
             guard let entry = entry.isRefusal ? Self.limited(entry, &state) : entry else { return nil }
+            let isRepeated = state.commands.entries.last?.isRepeated(by: entry) == true
             state.keep(entry)
             guard state.wakeWriter != nil else { return nil }
-            if state.unwritten.count < Self.unwrittenMax { state.unwritten.append(entry) } else { state.lostCount += 1 }
-            return state.wakeWriter
+            state.enqueue(entry)
+            // Repetitions wait for the writer's next second, so that a flood adds one line a second to the file.
+            return isRepeated ? nil : state.wakeWriter
         }
         wake?()
     }

@@ -33,7 +33,8 @@ final class AuditFile: Sendable {
     /// Gives the last entries, such as that of SHUTDOWN, two seconds to reach the file.
     func finish() {
         let audit = node.users.audit
-        for _ in 0..<400 where !audit.unwritten.isEmpty && audit.failure.withLock({ $0 == nil }) {
+        wakeUp.signal()
+        for _ in 0..<400 where audit.hasUnwritten && audit.failure.withLock({ $0 == nil }) {
             MachineFacts.pause(milliseconds: 5)
         }
     }
@@ -51,11 +52,11 @@ final class AuditFile: Sendable {
         while true {
             wakeUp.wait(timeoutMilliseconds: 1000)
             wakeUp.clear()
-            let entries = audit.unwritten
+            let entries = audit.takeUnwritten()
             if entries.isEmpty { continue }
             do {
                 try append(entries)
-                audit.noteWritten(count: entries.count)
+                audit.noteWritten()
                 audit.failure.withLock { $0 = nil }
             } catch {
                 audit.failure.withLock { $0 = error.description }

@@ -20,18 +20,21 @@ final class AuditSurvey: Survey {
         let now = SystemClock.wallMilliseconds
         let rows = all.sorted { $0.entry.amount("unix-ms") < $1.entry.amount("unix-ms") }.reversed().map {
             node, entry in
-            ViewList.Row(
+            // Release 0.10 sends no count.
+            let count = max(entry.amount("count"), 1)
+            return ViewList.Row(
                 cells: [
                     ViewCell(ViewNumber.time(unixMilliseconds: entry.amount("unix-ms"), now: now), .dim),
                     reading.nameCell(node), ViewCell(ControlCharacters.escaped(entry.text("user"))),
                     ViewCell(entry.text("address")),
                     ViewCell(entry.text("outcome"), entry.text("outcome") == "accepted" ? .plain : .warning),
-                    ViewCell(ControlCharacters.escaped(entry.text("command"))),
+                    ViewCell(ControlCharacters.escaped(entry.text("command")) + (count > 1 ? " (\(count) times)" : "")),
                 ],
                 json: [
                     "node": .text(node.label), "unix_ms": .integer(entry.amount("unix-ms")),
                     "user": .text(entry.text("user")), "address": .text(entry.text("address")),
                     "outcome": .text(entry.text("outcome")), "command": .text(entry.text("command")),
+                    "count": .integer(count),
                 ])
         }
         let columns = ["UTC", "NODE", "USER", "ADDRESS", "OUTCOME"].map { ViewColumn(title: $0, isWhole: true) }
