@@ -4,8 +4,8 @@ import A2Options
 public enum ManualPages {
     /// Written by hand in man/. The binary does not contain them, so that an edit compiles nothing.
     public static let handwritten = [
-        "a2-changes.7", "a2-client.7", "a2-durability.7", "a2-grpc.7", "a2-guarantees.7", "a2-replication.7",
-        "a2-undo.7",
+        "a2-changes.7", "a2-client.7", "a2-durability.7", "a2-grpc.7", "a2-guarantees.7", "a2-limits.7",
+        "a2-replication.7", "a2-undo.7",
     ]
 
     public static let generated =
