@@ -74,6 +74,16 @@ extension Conflict {
         document(
             "increments by doubles", from: "[1,0.1]",
             ["1 JSON.NUMINCRBY k $[*] 0.5", "2 JSON.NUMINCRBY k $[*] 1.5"], "[3.0,2.1]"),
+        document(
+            "increments that return to about zero", from: "0",
+            ["19.99", "5.01", "-5.01", "-19.99"].map { "1 JSON.NUMINCRBY k $ " + $0 } + ["2 JSON.NUMINCRBY k $ 100"],
+            "100.0"),
+        document(
+            "small increments", from: "0",
+            [
+                "1 JSON.NUMINCRBY k $ 1e-20", "1 JSON.NUMINCRBY k $ 1e-9", "1 JSON.NUMINCRBY k $ 2e-9",
+                "2 JSON.NUMINCRBY k $ 1",
+            ], "1.000000003"),
         document("suffixes", from: #""a""#, [#"1 JSON.STRAPPEND k $ "b""#, #"2 JSON.STRAPPEND k $ "c""#], #""abc""#),
     ]
 }

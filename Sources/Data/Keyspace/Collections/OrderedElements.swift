@@ -96,9 +96,7 @@ extension CollectionHandle {
     }
 
     /// Whether a sum may be rounded to the decimals of an `Amount`, so that it can replicate as an increment.
-    public func mayRound(_ sum: Double) -> Bool {
-        !key.isStandalone && !key.context.pointee.replaysPrimary && Self.roundedScores ~= sum.magnitude
-    }
+    private func mayRound(_ sum: Double) -> Bool { key.mayHaveConcurrentWrites && Self.roundedScores ~= sum.magnitude }
 
     /// Larger doubles need no more than 17 decimals. Smaller ones would keep fewer than twelve digits.
     private static let roundedScores = 1e-6..<0.1

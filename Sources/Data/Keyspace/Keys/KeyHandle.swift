@@ -39,6 +39,8 @@ public struct KeyHandle {
     @inline(__always) public var nowMilliseconds: Int64 { context.pointee.nowMilliseconds }
     /// Whether this node is the only member of its cluster.
     @inline(__always) public var isStandalone: Bool { partition.pointee.isStandalone }
+    /// False without peers, and for the commands of a followed Redis server, which is the only writer.
+    public var mayHaveConcurrentWrites: Bool { !isStandalone && !context.pointee.replaysPrimary }
     public var partitionIndex: Int { partition.pointee.index }
 
     public func isIn(_ other: UnsafeMutablePointer<Partition>) -> Bool { partition == other }

@@ -171,14 +171,15 @@ public struct DocumentEditor {
     }
 
     /// Brings a number to `result` by an increment, so that concurrent increments add up. Returns the number's new value,
-    /// which may be rounded as a score is. A result that no counter can express is written as a new value.
+    /// which is rounded to the decimals of an `Amount`. A new value would discard concurrent increments, so one is written
+    /// only for a number that is too large or too small for a counter.
     public mutating func increment(_ number: DocumentNode, to result: DocumentNumber) throws(CommandError)
         -> DocumentNumber
     {
         let total = ParsedValue(result).withValue { Amount(rounding: $0.body) }
         guard !document.key.isStandalone, let total, let base = Amount(rounding: number.packed.body),
             base.isCountable, total.isCountable, (total - base).isCountable,
-            total.double.bitPattern == result.asDouble.bitPattern || document.mayRound(result.asDouble)
+            total.double.bitPattern == result.asDouble.bitPattern || mayRound(number, to: total)
         else {
             try replace(number, with: ParsedValue(result))
             return result
@@ -189,6 +190,14 @@ public struct DocumentEditor {
             try note(.mark(name: number.name.name(of: .fraction)))
         }
         return .double(total.double)
+    }
+
+    /// False for the exact copy of a Redis server, and where rounding would erase a number that a client has stored.
+    private func mayRound(_ number: DocumentNode, to total: Amount) -> Bool {
+        guard document.key.mayHaveConcurrentWrites, let present = number.number else { return false }
+        let isBelowPrecision =
+            present.asDouble.bitPattern != 0 && ParsedValue(present).withValue { Amount(rounding: $0.body) } == .zero
+        return !isBelowPrecision || total != .zero
     }
 
     // MARK: committing
