@@ -1,7 +1,7 @@
 /// The conflicts of JSON documents. Node 1 writes first.
 
 extension Conflict {
-    static let documents = replacedValues + editedContainers + editedScalars
+    static let documents = replacedValues + editedContainers + createdByPatches + editedScalars
 
     /// `result` is nil if the key does not exist in the end.
     private static func document(_ name: String, from before: String?, _ steps: [String], _ result: String?) -> Conflict
@@ -63,6 +63,31 @@ extension Conflict {
         document(
             "patches of different members", from: #"{"a":{"b":1,"c":2}}"#,
             [#"1 JSON.MERGE k $ {"a":{"b":null}}"#, #"2 JSON.MERGE k $ {"a":{"c":3},"d":4}"#], #"{"a":{"c":3},"d":4}"#),
+    ]
+
+    private static let createdByPatches = [
+        document(
+            "patches of a new key", from: nil,
+            [#"1 JSON.MERGE k $ {"b":1,"o":{"x":1}}"#, #"2 JSON.MERGE k $ {"o":{"y":2},"a":2}"#],
+            #"{"b":1,"o":{"x":1,"y":2},"a":2}"#),
+        document(
+            "patches of a new object, by member and by path", from: "{}",
+            [#"1 JSON.MERGE k $ {"o":{"x":1,"z":null}}"#, #"2 JSON.MERGE k $.o {"y":2}"#], #"{"o":{"x":1,"y":2}}"#),
+        document(
+            "patches of a value that is no object", from: #"{"o":null,"a":[1]}"#,
+            [
+                #"1 JSON.MERGE k $ {"o":{"x":1}}"#, #"1 JSON.MERGE k $.a[0] {"x":1}"#, #"2 JSON.MERGE k $.o {"y":2}"#,
+                #"2 JSON.MERGE k $.a[0] {"y":2}"#,
+            ], #"{"o":{"x":1,"y":2},"a":[{"x":1,"y":2}]}"#),
+        document(
+            "patches of a root that is no object", from: "1",
+            [#"1 JSON.MERGE k $ {"x":1}"#, #"2 JSON.MERGE k $ {"y":2}"#], #"{"x":1,"y":2}"#),
+        document(
+            "a patch, its removal and another patch", from: "{}",
+            [
+                #"1 JSON.MERGE k $ {"o":{"x":1}}"#, #"1 JSON.MERGE k $ {"o":null}"#, #"1 JSON.MERGE k $ {"o":{"y":2}}"#,
+                #"2 JSON.MERGE k $ {"o":{"z":3}}"#,
+            ], #"{"o":{"y":2,"z":3}}"#),
     ]
 
     private static let editedScalars = [

@@ -29,8 +29,10 @@ private struct EditMaker {
 
     mutating func edit(_ node: inout JSONValue, at path: String) -> String {
         if random.below(path == "$" ? 40 : 12) == 0 {
+            // A patch replaces whatever is no object.
+            let isObject = if case .object = node { true } else { false }
             node = value()
-            return "JSON.SET k \(path) \(node.text)"
+            return "JSON.\(isObject || random.below(2) == 0 ? "SET" : "MERGE") k \(path) \(node.text)"
         }
         switch node {
         case .list(var elements):

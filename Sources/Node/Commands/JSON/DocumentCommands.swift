@@ -30,7 +30,9 @@ let documentCommands: [Command] = [
         arguments: "key path value",
         summary: "Applies a merge patch (RFC 7396) to each match: objects are merged, and null removes a member.",
         since: "8.0.0", group: "json", complexity: writeCost,
-        conflict: "each member of the patch merges like JSON.SET or JSON.DEL", handler: merge),
+        conflict:
+            "each member of the patch merges like JSON.SET or JSON.DEL, also in a key or an object that the patch creates",
+        handler: merge),
     Command(
         name: "JSON.DEL", arity: -2, flags: [.write], keys: [.one("RW ACCESS DELETE")], arguments: "key [path]",
         summary: "Removes each match and replies with their number. Removing the root removes the key.", since: "8.0.0",
@@ -86,7 +88,7 @@ private struct DocumentWrite {
         guard var editor = try call.editor(keyIndex) else {
             if condition == .ifPresent { return false }
             try requireRoot()
-            try call.key(keyIndex).setDocument(value)
+            try create(call)
             call.notify(.module, event, at: keyIndex)
             return true
         }
@@ -94,6 +96,14 @@ private struct DocumentWrite {
         guard try edit(&editor, &evaluator) else { return false }
         try call.commit(editor, event: event, at: keyIndex)
         return true
+    }
+
+    private func create(_ call: borrowing Invocation) throws(CommandError) {
+        guard merges else { return try call.key(keyIndex).setDocument(value) }
+        try call.key(keyIndex).setDocument(patch: value) { (cellCount, bytes) throws(CommandError) in
+            try call.requireMemory(valueBytes: bytes)
+            try call.requireShortName(at: keyIndex, writes: cellCount)
+        }
     }
 
     private func edit(_ editor: inout DocumentEditor, _ evaluator: inout PathEvaluator) throws(CommandError) -> Bool {
@@ -112,7 +122,10 @@ private struct DocumentWrite {
             return false
         }
         for object in objects {
-            try name.withView { (name) throws(CommandError) in try editor.add(value, named: name, to: object) }
+            try name.withView { (name) throws(CommandError) in
+                guard merges else { return try editor.add(value, named: name, to: object) }
+                try editor.add(patch: value, named: name, to: object)
+            }
         }
         return !objects.isEmpty
     }

@@ -66,6 +66,13 @@ struct NodeName: Hashable {
     }
 }
 
+extension NodeName {
+    /// The whole value in a cell.
+    init(cellName: [UInt8], salt: UInt64) {
+        self.init(valueID: cellName.withView { ValueCell.valueID(cellName: $0, salt: salt) })
+    }
+}
+
 /// The content of a cell that holds a value.
 struct ValueCell {
     let salt: UInt64
@@ -96,7 +103,7 @@ struct ValueCell {
     }
 
     /// The salt of a value that is written where nothing was. Two regions that write the same bytes there share one value,
-    /// and the edits of both stay. Any other value has the stamp of its frame as its salt.
+    /// and the edits of both stay. `MergePatch` builds on that. Any other value has the stamp of its frame as its salt.
     static func salt(ofNew packed: [UInt8]) -> UInt64 {
         var fingerprint = Fingerprint(key: (0, 0))
         packed.withView { fingerprint.combine($0) }

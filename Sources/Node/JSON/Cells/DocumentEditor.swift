@@ -18,7 +18,7 @@ public struct DocumentEditor {
     }
 
     public let root: DocumentNode
-    private let document: CollectionHandle
+    let document: CollectionHandle
     private let bytesMax: Int
     private let refusal: CommandError
     private var changes: [Change] = []
@@ -29,7 +29,7 @@ public struct DocumentEditor {
     public private(set) var writtenBytes = 0
 
     /// The memory of an edit apart from its name and value.
-    private static var cellBytes: Int { 128 }
+    static var cellBytes: Int { 128 }
 
     /// `refusal` is thrown if the changes would take more memory than `bytesMax`.
     public init(_ document: CollectionHandle, bytesMax: Int = .max, refusal: CommandError = .outOfMemory) {
@@ -112,8 +112,17 @@ public struct DocumentEditor {
     // MARK: writing values
 
     public mutating func replace(_ node: DocumentNode, with value: ParsedValue) throws(CommandError) {
+        _ = try replace(node, with: value, salt: nil)
+    }
+
+    /// Returns the name of the cell that holds the value.
+    mutating func replace(_ node: DocumentNode, with value: ParsedValue, salt: UInt64?) throws(CommandError) -> [UInt8]
+    {
         try requireDepth(node.depth + value.depth)
-        guard let parent = node.parent else { return try replaceRoot(with: value, salt: nil) }
+        guard let parent = node.parent else {
+            try replaceRoot(with: value, salt: salt)
+            return ValueType.rootCellName.array
+        }
         drop(node)
         let isMember = parent.packed.kind == .object
         let name =
@@ -121,8 +130,17 @@ public struct DocumentEditor {
             ? parent.name.name(of: .member, node.memberName)
             : node.position.withView { parent.name.name(of: .replacement, $0) }
         let order = isMember ? node.place.cell.map { ValueCell(node.cells.content(at: $0)).order.array } : []
+        try write(value, inCell: name, salt: salt, order: order)
+        return name
+    }
+
+    private mutating func write(_ value: ParsedValue, inCell name: [UInt8], salt: UInt64?, order: [UInt8]?)
+        throws(CommandError)
+    {
+        // An equal value may have been here before, and have left edits that were concurrent with its removal.
+        if let salt { removeCells(edits(ofValue: NodeName(cellName: name, salt: salt).valueID)) }
         try note(
-            .value(name: name, salt: nil, order: order, packed: value.packed), bytes: name.count + value.packed.count)
+            .value(name: name, salt: salt, order: order, packed: value.packed), bytes: name.count + value.packed.count)
     }
 
     mutating func replaceRoot(with value: ParsedValue, salt: UInt64?) throws(CommandError) {
@@ -139,12 +157,17 @@ public struct DocumentEditor {
         throws(CommandError)
     {
         try requireDepth(object.depth + 1 + value.depth)
-        let name = object.name.name(of: .member, memberName)
+        _ = try add(value, named: memberName, to: object.name)
+    }
+
+    /// Returns the name of the new value. The caller has checked the depth.
+    mutating func add(_ value: ParsedValue, named memberName: ByteView, to object: NodeName) throws(CommandError)
+        -> NodeName
+    {
+        let name = object.name(of: .member, memberName)
         let salt = ValueCell.salt(ofNew: value.packed)
-        // An equal value may have been here before, and have left edits that were concurrent with its removal.
-        removeCells(edits(ofValue: name.withView { ValueCell.valueID(cellName: $0, salt: salt) }))
-        try note(
-            .value(name: name, salt: salt, order: nil, packed: value.packed), bytes: name.count + value.packed.count)
+        try write(value, inCell: name, salt: salt, order: nil)
+        return NodeName(cellName: name, salt: salt)
     }
 
     /// Inserts before the element at an index, or at the end.

@@ -1,5 +1,10 @@
 /// JSON.MERGE (RFC 7396) as edits of single members, so that concurrent patches of different members both stay.
+///
+/// That holds for the objects that a patch creates too. Each is written empty, with a salt that every region computes alike,
+/// and each of its members is an edit. Without concurrent writes the object stays packed, which takes less memory.
 import A2Base
+import A2CRDT
+import A2Keyspace
 import A2NodeState
 
 extension DocumentEditor {
@@ -14,7 +19,7 @@ extension DocumentEditor {
     }
 
     private mutating func merge(_ patch: PackedValue, into node: DocumentNode) throws(CommandError) {
-        guard patch.kind == .object, node.kind == .object else { return try replace(node, with: patch.withoutNulls) }
+        guard patch.kind == .object, node.kind == .object else { return try replace(node, by: patch.withoutNulls) }
         var index: [[UInt8]: DocumentNode]?
         if patch.count >= Self.indexedCountMin {
             index = [:]
@@ -25,13 +30,79 @@ extension DocumentEditor {
             switch member {
             case let member? where value.kind == .null: try remove(member)
             case let member?: try merge(value, into: member)
-            case nil: if value.kind != .null { try add(value.withoutNulls, named: name, to: node) }
+            case nil: if value.kind != .null { try add(patch: value.withoutNulls, named: name, to: node) }
+            }
+        }
+    }
+
+    private mutating func replace(_ node: DocumentNode, by value: ParsedValue) throws(CommandError) {
+        guard value.isWrittenByMember(in: document.key) else { return try replace(node, with: value) }
+        // The regions that have seen the same former value share the new object.
+        let salt = ValueCell.salt(ofNew: node.name.name(of: .replacement))
+        let cellName = try replace(node, with: .emptyObject, salt: salt)
+        try addMembers(of: value, to: NodeName(cellName: cellName, salt: salt))
+    }
+
+    /// The object has no member of this name.
+    public mutating func add(patch: ParsedValue, named name: ByteView, to object: DocumentNode) throws(CommandError) {
+        guard patch.isWrittenByMember(in: document.key) else { return try add(patch, named: name, to: object) }
+        try requireDepth(object.depth + 1 + patch.depth)
+        try addMembers(of: patch, to: try add(.emptyObject, named: name, to: object.name))
+    }
+
+    fileprivate mutating func addMembers(of value: ParsedValue, to object: NodeName) throws(CommandError) {
+        try value.withValue { (value) throws(CommandError) in try addMembers(of: value, to: object) }
+    }
+
+    private mutating func addMembers(of value: PackedValue, to object: NodeName) throws(CommandError) {
+        for (name, member) in value.children {
+            if member.kind == .object {
+                try addMembers(of: member, to: try add(.emptyObject, named: name, to: object))
+            } else {
+                _ = try add(ParsedValue(packed: member.bytes.array, depth: 0), named: name, to: object)
             }
         }
     }
 }
 
+extension KeyHandle {
+    /// JSON.MERGE of a missing key. `admit` may refuse the cells and their memory before anything is written.
+    public func setDocument(patch: ParsedValue, admit: (_ cellCount: Int, _ bytes: Int) throws(CommandError) -> Void)
+        throws(CommandError)
+    {
+        guard patch.isWrittenByMember(in: self) else { return try setDocument(patch) }
+        guard Limits.admitsValue(bytes: patch.packed.count + NodeName.prefixBytes + ValueCell.headBytesMax) else {
+            throw .stringTooLong
+        }
+        let cellCount = patch.withValue(\.cellCountAsPatch)
+        try admit(cellCount, patch.packed.count + cellCount * (DocumentEditor.cellBytes + NodeName.prefixBytes))
+        guard let document = makeCollection(.json) else { throw .wrongType }
+        let salt = ValueCell.salt(ofNew: ParsedValue.emptyObject.packed)
+        var editor = DocumentEditor(document)
+        try editor.replaceRoot(with: .emptyObject, salt: salt)
+        try editor.addMembers(of: patch, to: NodeName(cellName: ValueType.rootCellName.array, salt: salt))
+        editor.commit()
+    }
+}
+
+extension ParsedValue {
+    fileprivate static var emptyObject: ParsedValue {
+        var builder = PackedBuilder(capacity: 16)
+        let start = builder.beginContainer()
+        builder.endContainer(.object, at: start, count: 0)
+        return ParsedValue(packed: builder.array, depth: 1)
+    }
+
+    fileprivate func isWrittenByMember(in key: KeyHandle) -> Bool {
+        key.mayHaveConcurrentWrites && withValue { $0.kind == .object }
+    }
+}
+
 extension PackedValue {
+    fileprivate var cellCountAsPatch: Int {
+        kind == .object ? children.reduce(1) { $0 + $1.value.cellCountAsPatch } : 1
+    }
+
     /// A patch applied to nothing. The depth of the whole patch has been checked.
     fileprivate var withoutNulls: ParsedValue {
         var builder = PackedBuilder(capacity: bytes.count + 16)
