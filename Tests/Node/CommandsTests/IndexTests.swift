@@ -26,6 +26,43 @@ extension NodeHarness {
         #expect(harness.line("FT.CREATE i PREFIX 1 d SCHEMA t TEXT WEIGHT 2 u TEXT NOSTEM g TAG n NUMERIC") == "+OK")
     }
 
+    private func inSecondDialect(_ query: String) -> [String] {
+        [
+            "FT.SEARCH", "i", query, "NOCONTENT", "SORTBY", "n", "PARAMS", "4", "p", "rld", "escaped", #"old\ w"#,
+            "DIALECT", "2",
+        ]
+    }
+
+    @Test(
+        "Dialect 2 has stars around parameters and quotes, and takes the punctuation of ordinary text",
+        arguments: [
+            "*$p", "*$p*", "@t:*$p", "@g:{*$p}", "@g:{*$p*}", #"@g:{"old wo"*}"#, "@g:{*'d world'}", "@g:{'old world'}",
+            "'hello world'", #"w"wor?d""#, "@g:{+1}", "@g:{-10.5}", "@g:{$escaped*}", "@g:{old world}", "hello, world!",
+            "what's C++ & hello's world?",
+        ])
+    func secondDialect(query: String) {
+        _ = harness("HSET", "d1", "t", "what's C++? hello world", "g", "old world,+1,-10.5", "n", "1")
+        _ = harness("HSET", "d2", "t", "hello", "g", "old,1", "n", "2")
+        #expect(harness(inSecondDialect(query)) == harness(inSecondDialect("@n:[1 1]")))
+    }
+
+    @Test(
+        "Dialect 2 refuses what it would otherwise skip, or could never match",
+        arguments: [
+            ("-@gg:{a}", "Unknown field at offset 1 near gg"), ("a @x:b", "Unknown field at offset 2 near x"),
+            ("@t|x:a", "Unknown field at offset 3 near x"), ("@x:[1 2]", "Unknown field at offset 0 near x"),
+            ("@x!=1", "Unknown field at offset 0 near x"), ("ismissing(@x)", "Unknown field at offset 10 near x"),
+            ("-@t:{a}", "Expected a TAG field at offset 1 near t"),
+            ("@g:a", "Expected a TEXT field at offset 0 near g"),
+            ("@g>1", "Expected a NUMERIC field at offset 0 near g"),
+            ("@n:[1 2 3 km]", "Expected a GEO field at offset 0 near n"), ("!@g:{a}", "Syntax error at offset 0"),
+            ("@t:>a", "Syntax error at offset 3"), ("a $", "Syntax error at offset 2"),
+            ("-@g:{a.b}", "Syntax error at offset 6"), ("@g:{a-1}", "Syntax error at offset 5"),
+        ])
+    func refusedQuery(query: String, error: String) {
+        #expect(harness(inSecondDialect(query)).hasPrefix("-" + error))
+    }
+
     @Test("Scores follow the formulas of BM25 and TF-IDF, with counts from all partitions")
     func scores() throws {
         _ = harness("HSET", "d1", "t", "red fox", "u", "red")

@@ -1,7 +1,17 @@
 /// Makes the nodes of a query from the parts that `QueryParser` has read, and keeps the query within its limits.
 ///
-/// As in Redis, a field that the schema lacks, or that has another type, matches nothing.
+/// As in Redis 8, a field that the schema lacks, or that has another type, is an error in dialect 2, and matches nothing in
+/// dialect 1.
 import A2Base
+
+/// A field as a query names it.
+struct FieldReference {
+    let name: [UInt8]
+    /// In the query.
+    let offset: Int
+
+    func error(_ problem: String) -> SearchError { SearchError("\(problem) at offset \(offset) near \(name.shown)") }
+}
 
 struct QueryBuilder {
     let schema: Schema
@@ -56,8 +66,15 @@ struct QueryBuilder {
         word.first == UInt8(ascii: "$") ? try parameter(Array(word.dropFirst())) : word
     }
 
-    func field(named name: [UInt8], where fits: (Field) -> Bool) -> Int? {
-        schema.field(named: name).flatMap { fits(schema.fields[$0]) && !schema.fields[$0].has(.noIndex) ? $0 : nil }
+    /// Nil if the field matches nothing. `type` is its name in FT.CREATE.
+    func field(_ reference: FieldReference, ofType type: String, where fits: (Field) -> Bool) throws(SearchError)
+        -> Int?
+    {
+        guard let field = schema.field(named: reference.name), fits(schema.fields[field]) else {
+            guard options.dialect == 1 else { throw reference.error("Expected a \(type) field") }
+            return nil
+        }
+        return schema.fields[field].has(.noIndex) ? nil : field
     }
 
     func allOf(_ nodes: [QueryNode?]) -> QueryNode? {
@@ -73,8 +90,9 @@ struct QueryBuilder {
     // MARK: Text
 
     /// Returns the former `isInField`.
-    mutating func restrictText(to names: [[UInt8]]) -> [Bool] {
-        let named = Set(names)
+    mutating func restrictText(to references: [FieldReference]) throws(SearchError) -> [Bool] {
+        for reference in references { _ = try field(reference, ofType: "TEXT") { $0.textWeight != nil } }
+        let named = Set(references.map(\.name))
         return exchange(&isInField, with: zip(isInField, schema.fields).map { $0 && named.contains($1.name) })
     }
 
@@ -123,7 +141,9 @@ struct QueryBuilder {
     }
 
     func missing(_ name: [UInt8]) throws(SearchError) -> QueryNode {
-        guard let field = field(named: name, where: { $0.has(.indexesMissing) }) else {
+        guard let field = schema.field(named: name), schema.fields[field].has(.indexesMissing),
+            !schema.fields[field].has(.noIndex)
+        else {
             throw SearchError("'ismissing' requires field '\(name.shown)' to be defined with 'INDEXMISSING'")
         }
         return .missing(field: field)
@@ -142,7 +162,7 @@ struct QueryBuilder {
     }
 
     /// The words between brackets. Nil if they have none of the forms of a range.
-    mutating func range(_ name: [UInt8], _ words: [[UInt8]]) throws(SearchError) -> QueryNode? {
+    mutating func range(_ field: FieldReference, _ words: [[UInt8]]) throws(SearchError) -> QueryNode? {
         try countScan()
         if words.count == 3, words[0].keyword == "VECTOR_RANGE", options.dialect > 1 {
             guard let radius = try number(words[1]), words[2].first == UInt8(ascii: "$") else { return nil }
@@ -150,7 +170,7 @@ struct QueryBuilder {
                 throw SearchError(
                     "Error parsing vector similarity query: negative radius (\(radius)) given in a range query")
             }
-            return .vectorRange(vector: try addVector(field: name, blob: words[2]), radius: radius)
+            return .vectorRange(vector: try addVector(field: field.name, blob: words[2]), radius: radius)
         }
         if ["WITHIN", "CONTAINS", "INTERSECTS", "DISJOINT"].contains(words.first?.keyword) {
             throw .declined("GEOSHAPE queries")
@@ -165,45 +185,51 @@ struct QueryBuilder {
             bounds.append((value, exchange(&isExcluded, with: false)))
         }
         if bounds.count == 3, words.count == 4 {
-            return try circle(name, bounds.map(\.value), unit: resolved(words[3]))
+            return try circle(field, bounds.map(\.value), unit: resolved(words[3]))
         }
         guard let lower = bounds.first, let upper = bounds.last,
             bounds.count == 2 || bounds.count == 1 && options.dialect > 1
         else { return nil }
-        if lower.isExcluded && lower.value == .infinity || upper.isExcluded && upper.value == -.infinity {
-            return .nothing
-        }
-        return numbers(
-            name, from: lower.isExcluded ? lower.value.nextUp : lower.value,
+        let node = try numbers(
+            field, from: lower.isExcluded ? lower.value.nextUp : lower.value,
             through: upper.isExcluded ? upper.value.nextDown : upper.value)
+        let isEmpty = lower.isExcluded && lower.value == .infinity || upper.isExcluded && upper.value == -.infinity
+        return isEmpty ? .nothing : node
     }
 
-    mutating func comparison(_ name: [UInt8], _ relation: String, _ operand: [UInt8]) throws(SearchError) -> QueryNode?
+    mutating func comparison(_ field: FieldReference, _ relation: String, _ operand: [UInt8]) throws(SearchError)
+        -> QueryNode?
     {
         guard try number(operand) != nil else { return nil }
         let excluded = [UInt8(ascii: "(")] + operand
         switch relation {
-        case "==": return try range(name, [operand])
-        case "!=": return try range(name, [operand]).map(QueryNode.not)
-        case ">", ">=": return try range(name, [relation == ">" ? excluded : operand, Array("inf".utf8)])
-        case "<", "<=": return try range(name, [Array("-inf".utf8), relation == "<" ? excluded : operand])
+        case "==": return try range(field, [operand])
+        case "!=": return try range(field, [operand]).map(QueryNode.not)
+        case ">", ">=": return try range(field, [relation == ">" ? excluded : operand, Array("inf".utf8)])
+        case "<", "<=": return try range(field, [Array("-inf".utf8), relation == "<" ? excluded : operand])
         default: return nil
         }
     }
 
-    private func numbers(_ name: [UInt8], from lower: Double, through upper: Double) -> QueryNode {
-        guard let field = field(named: name, where: \.isNumeric), lower <= upper else { return .nothing }
+    private func numbers(_ reference: FieldReference, from lower: Double, through upper: Double) throws(SearchError)
+        -> QueryNode
+    {
+        guard let field = try field(reference, ofType: "NUMERIC", where: \.isNumeric), lower <= upper else {
+            return .nothing
+        }
         return .numbers(field: field, lower...upper)
     }
 
-    private func circle(_ name: [UInt8], _ numbers: [Double], unit: [UInt8]) throws(SearchError) -> QueryNode {
+    private func circle(_ reference: FieldReference, _ numbers: [Double], unit: [UInt8]) throws(SearchError)
+        -> QueryNode
+    {
         let metersPerUnit: [String: Double] = ["M": 1, "KM": 1000, "MI": 1609.34, "FT": 0.3048]
         guard let meters = metersPerUnit[unit.keyword] else { throw SearchError("Invalid GeoFilter unit") }
         guard let center = Coordinates(longitude: numbers[0], latitude: numbers[1]) else {
             throw SearchError("Invalid GeoFilter lat/lon")
         }
         guard numbers[2] > 0 else { throw SearchError("Invalid GeoFilter radius") }
-        guard let field = field(named: name, where: \.isGeo) else { return .nothing }
+        guard let field = try field(reference, ofType: "GEO", where: \.isGeo) else { return .nothing }
         return .circle(field: field, center: center, radiusMeters: numbers[2] * meters)
     }
 

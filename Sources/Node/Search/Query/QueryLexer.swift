@@ -1,30 +1,37 @@
-/// Divides a query into tokens. As in Redis, punctuation without a meaning only separates words.
+/// Divides a query into tokens. As in a document, punctuation without a meaning only separates words. In dialect 2 it is an
+/// error where skipping it would change the question: within a tag, and where it looks like an operator.
 import A2Base
 
 struct QueryLexer {
     enum Token: Equatable {
-        /// Without its backslashes. A number such as -1.5 is one word.
+        /// Without its backslashes. A number such as -1, or in a tag -1.5, is one word.
         case word([UInt8])
-        /// A word with a star before it, after it, or both.
-        case affix([UInt8], allowsPrefix: Bool, allowsSuffix: Bool)
-        /// The text of `w'…'`, and of `"…"`, with their backslashes.
+        /// A word, a quoted text or the name of a parameter, with a star before it, after it, or both.
+        case affix([UInt8], isParameter: Bool, allowsPrefix: Bool, allowsSuffix: Bool)
+        /// The text of `w'…'`, and of `"…"`, with their backslashes. Dialect 2 takes both kinds of quotes for either.
         case wildcard([UInt8])
         case quoted([UInt8])
         case fields([[UInt8]])
         case parameter([UInt8])
         case symbol(Unicode.Scalar)
         case arrow, end
+        /// No rule of the grammar takes it.
+        case unknown
     }
 
     private let text: [UInt8]
     /// The end of `token`.
     private var offset = 0
-    private var tokenStart = 0
+    private(set) var tokenStart = 0
+    private let isFirstDialect: Bool
+    /// Between the braces of a list of tags.
+    private var isInTags = false
     private var latestWord: [UInt8] = []
     private(set) var token = Token.end
 
-    init(_ text: [UInt8]) {
+    init(_ text: [UInt8], isFirstDialect: Bool) {
         self.text = text
+        self.isFirstDialect = isFirstDialect
         advance()
     }
 
@@ -46,6 +53,7 @@ struct QueryLexer {
     /// The text between the token, which has to be `opening`, and the next `closing`.
     mutating func enclosed(by opening: Unicode.Scalar, _ closing: Unicode.Scalar) throws(SearchError) -> [UInt8] {
         guard token == .symbol(opening), let inner = text(upTo: closing, from: offset) else { throw syntaxError }
+        isInTags = false
         advance()
         return inner
     }
@@ -63,38 +71,72 @@ struct QueryLexer {
     }
 
     mutating func advance() {
+        var touchesWord = if case .word = token { true } else { false }
         while offset < text.count {
             tokenStart = offset
-            if let next = scanToken() { return token = next }
+            if let next = scanToken(touchesWord: touchesWord) { return token = next }
             offset = tokenStart + 1
+            guard isSeparator(text[tokenStart], touchesWord: touchesWord) else { return token = .unknown }
+            if text[tokenStart].isSpace { touchesWord = false }
         }
         token = .end
     }
 
+    /// Text that a user has typed, such as "what's new, C++?", remains a valid query.
+    private func isSeparator(_ byte: UInt8, touchesWord: Bool) -> Bool {
+        if isFirstDialect || byte.isSpace { return true }
+        return !isInTags && (touchesWord || !"@$!=<>^\\".utf8.contains(byte))
+    }
+
     /// Nil for a byte that begins no token.
-    private mutating func scanToken() -> Token? {
+    private mutating func scanToken(touchesWord: Bool) -> Token? {
         let first = Unicode.Scalar(text[offset])
-        if first == "w", isAt("'", ahead: 1), let pattern = text(upTo: "'", from: offset + 2) {
-            return .wildcard(pattern)
+        for quote: Unicode.Scalar in ["'", "\""] where first == "w" && (quote == "'" || !isFirstDialect) {
+            if isAt(quote, ahead: 1), let pattern = text(upTo: quote, from: offset + 2) { return .wildcard(pattern) }
         }
-        if let word = scanWordOrNumber() {
-            return scan("*") ? .affix(word, allowsPrefix: false, allowsSuffix: true) : .word(word)
+        let allowsPrefix = scan("*")
+        // An apostrophe after a word begins no quotation.
+        if !(touchesWord && first == "'"), let operand = scanOperand() {
+            // The parts of a tag such as a-1 would be joined by a space.
+            if isInTags, touchesWord, !isFirstDialect { return .unknown }
+            return affix(of: operand, allowsPrefix: allowsPrefix)
         }
-        offset += 1
+        offset = tokenStart + 1
         switch first {
-        case "*":
-            return scanWordOrNumber().map { .affix($0, allowsPrefix: true, allowsSuffix: scan("*")) } ?? .symbol("*")
         case "@":
             var names = scanWord().map { [$0] } ?? []
             while !names.isEmpty, isAt("|"), offset + 1 < text.count, text[offset + 1].isWordByte, scan("|") {
                 names.append(scanWord() ?? [])
             }
             return names.isEmpty ? nil : .fields(names)
-        case "$": return scanWord().map(Token.parameter)
-        case "\"": return text(upTo: "\"", from: offset).map(Token.quoted) ?? .symbol(first)
         case "=": return scan(">") ? .arrow : nil
-        case "(", ")", "{", "}", "[", "]", "|", "-", "~", "%", ":", ";": return .symbol(first)
+        case "{", "}":
+            isInTags = first == "{"
+            return .symbol(first)
+        case "*", "\"", "(", ")", "[", "]", "|", "-", "~", "%", ":", ";": return .symbol(first)
         default: return nil
+        }
+    }
+
+    /// A word, a parameter or a quoted text.
+    private mutating func scanOperand() -> Token? {
+        if let word = scanWordOrNumber() { return .word(word) }
+        if scan("$") { return scanWord().map(Token.parameter) }
+        if isAt("\"") { return text(upTo: "\"", from: offset + 1).map(Token.quoted) }
+        return isAt("'") && !isFirstDialect ? text(upTo: "'", from: offset + 1).map(Token.quoted) : nil
+    }
+
+    /// The operand itself if no star touches it.
+    private mutating func affix(of operand: Token, allowsPrefix: Bool) -> Token {
+        guard allowsPrefix || isAt("*") else { return operand }
+        func affix(_ text: [UInt8], isParameter: Bool = false) -> Token {
+            .affix(text, isParameter: isParameter, allowsPrefix: allowsPrefix, allowsSuffix: scan("*"))
+        }
+        switch operand {
+        case .word(let word): return affix(word)
+        case .parameter(let name) where !isFirstDialect: return affix(name, isParameter: true)
+        case .quoted(let text) where !isFirstDialect: return affix(text.withoutBackslashes)
+        default: return .unknown
         }
     }
 
@@ -136,11 +178,12 @@ struct QueryLexer {
     /// The longer of the two.
     private mutating func scanWordOrNumber() -> [UInt8]? {
         let start = offset
-        _ = scan("-")
+        _ = scan("-") || isInTags && scan("+")
         var numberEnd = start
         if case let digits = text[offset...].prefix(while: \.isDigit), !digits.isEmpty {
             offset = digits.endIndex
-            let fraction = scan(".") ? text[offset...].prefix(while: \.isDigit) : []
+            // A document's text is divided at a point, but its tags are not. An array would lose the indexes.
+            let fraction: ArraySlice = isInTags && scan(".") ? text[offset...].prefix(while: \.isDigit) : []
             numberEnd = fraction.isEmpty ? digits.endIndex : fraction.endIndex
         }
         offset = start

@@ -15,7 +15,8 @@ struct QueryParser {
 
     static func parse(_ text: [UInt8], _ schema: Schema, _ options: QueryOptions) throws(SearchError) -> Query {
         var parser = QueryParser(
-            lexer: QueryLexer(text), builder: QueryBuilder(schema, options), isFirstDialect: options.dialect == 1)
+            lexer: QueryLexer(text, isFirstDialect: options.dialect == 1), builder: QueryBuilder(schema, options),
+            isFirstDialect: options.dialect == 1)
         let root = parser.lexer.token == .end ? nil : try parser.expression()
         if parser.lexer.token == .arrow { try parser.nearestClause() }
         guard parser.lexer.token == .end else { throw parser.lexer.syntaxError }
@@ -44,7 +45,7 @@ struct QueryParser {
         switch lexer.token {
         case .word, .affix, .wildcard, .quoted, .fields, .parameter: true
         case .symbol(let symbol): "(-~%".unicodeScalars.contains(symbol)
-        case .arrow, .end: false
+        case .arrow, .end, .unknown: false
         }
     }
 
@@ -81,6 +82,7 @@ struct QueryParser {
             lexer.advance()
             try lexer.expect("(")
             guard case .fields(let names) = lexer.token, names.count == 1 else { throw lexer.syntaxError }
+            _ = try references(to: names)
             lexer.advance()
             try lexer.expect(")")
             return try builder.missing(names[0])
@@ -122,19 +124,16 @@ struct QueryParser {
     }
 
     /// Nil unless the token has wildcards.
-    private mutating func pattern(foldsCase: Bool) throws(SearchError) -> TermPattern? {
+    private mutating func pattern(foldsCase: Bool, isTag: Bool = false) throws(SearchError) -> TermPattern? {
         let pattern: TermPattern
         switch lexer.token {
-        case .affix(let text, let allowsPrefix, let allowsSuffix):
+        case .affix(let word, let isParameter, let allowsPrefix, let allowsSuffix):
+            var text = isParameter ? try builder.parameter(word) : word
+            if isParameter, isTag { text = text.withUnescapedPunctuation }
             pattern = TermPattern(
                 try builder.scanned(text, foldsCase: foldsCase), allowsPrefix: allowsPrefix, allowsSuffix: allowsSuffix)
         case .wildcard(let text):
             pattern = TermPattern(wildcard: try builder.scanned(builder.resolved(text), foldsCase: foldsCase))
-        case .parameter(let name) where !isFirstDialect && lexer.isFollowed(by: "*"):
-            let text = try builder.scanned(builder.parameter(name), foldsCase: foldsCase)
-            pattern = TermPattern(text, allowsPrefix: false, allowsSuffix: true)
-            lexer.advance()
-            guard lexer.token == .symbol("*") else { throw lexer.syntaxError }
         default: return nil
         }
         lexer.advance()
@@ -149,20 +148,32 @@ struct QueryParser {
         return try builder.term(TermPattern(fuzzy: text, distance: distance))
     }
 
+    /// For the names of the current token.
+    private func references(to names: [[UInt8]]) throws(SearchError) -> [FieldReference] {
+        var offset = lexer.tokenStart
+        return try names.map { (name) throws(SearchError) in
+            let field = FieldReference(name: name, offset: offset)
+            guard isFirstDialect || builder.schema.field(named: name) != nil else { throw field.error("Unknown field") }
+            offset += name.count + (offset == lexer.tokenStart ? 2 : 1)
+            return field
+        }
+    }
+
     private mutating func fieldClause(_ names: [[UInt8]]) throws(SearchError) -> QueryNode? {
+        let fields = try references(to: names)
         if !isFirstDialect, names.count == 1, let (relation, operand) = lexer.comparison() {
-            guard let node = try builder.comparison(names[0], relation, operand) else { throw lexer.syntaxError }
+            guard let node = try builder.comparison(fields[0], relation, operand) else { throw lexer.syntaxError }
             return node
         }
         lexer.advance()
         try lexer.expect(":")
-        if names.count == 1, lexer.skip("{") { return try tags(names[0]) }
+        if names.count == 1, lexer.skip("{") { return try tags(fields[0]) }
         if names.count == 1, lexer.token == .symbol("[") {
             let error = lexer.syntaxError
-            guard let node = try builder.range(names[0], bracketedWords()) else { throw error }
+            guard let node = try builder.range(fields[0], bracketedWords()) else { throw error }
             return node
         }
-        let outer = builder.restrictText(to: names)
+        let outer = try builder.restrictText(to: fields)
         defer { builder.isInField = outer }
         guard isFirstDialect else { return try item() }
         depth += 1
@@ -170,13 +181,13 @@ struct QueryParser {
         return try union()
     }
 
-    private mutating func tags(_ name: [UInt8]) throws(SearchError) -> QueryNode {
-        let field = builder.field(named: name, where: \.isTag)
+    private mutating func tags(_ reference: FieldReference) throws(SearchError) -> QueryNode {
+        let field = try builder.field(reference, ofType: "TAG", where: \.isTag)
         let foldsCase = field.map { !builder.schema.fields[$0].has(.caseSensitive) } ?? true
         var patterns: [TermPattern] = []
         repeat {
             try builder.countNode()
-            if let pattern = try pattern(foldsCase: foldsCase) {
+            if let pattern = try pattern(foldsCase: foldsCase, isTag: true) {
                 patterns.append(pattern)
                 continue
             }
