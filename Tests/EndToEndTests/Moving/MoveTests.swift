@@ -21,7 +21,7 @@ extension EndToEnd {
             "Clients work through the cluster before and after a switch",
             arguments: [
                 "sessions", "users", "second_source", "other_databases", "lost_keys", "definitions", "redis_cluster",
-                "sentinel",
+                "sentinel", "missing_events", "missing_evictions", "changing_keys",
             ])
         func forwarding(name: String) throws { try runSteps(name, of: "migration.py") }
 

@@ -167,6 +167,71 @@ def lost_keys():
     expect(client("DBSIZE"), 51)
 
 
+def hosted(events, *lines):
+    """Refuses PSYNC and CONFIG, which the test itself sends as SETTINGS."""
+    return Redis(f"notify-keyspace-events {events}", 'rename-command PSYNC ""', "rename-command CONFIG SETTINGS", *lines)
+
+
+def missing_events():
+    """Each class of event is proved at the start, and again before the switch."""
+    source = hosted("Egx")
+    old = Client(source.port)
+    old("SET n 1")
+    move = Move(source.address, 1, PATIENT)
+    assert "no event came for set, rpush, sadd, hset, zadd, xadd" in move("--yes", status=1)
+    for letter, event in zip("g$lshztx", "del set rpush sadd hset zadd xadd expired".split()):
+        old("SETTINGS SET notify-keyspace-events", "Kg$lshztxed".replace(letter, ""))
+        assert f"(no event came for {event})" in move(status=1)
+    old("SETTINGS SET notify-keyspace-events AE")
+    assert "followed by its keyspace notifications" in move()
+    old("SETTINGS SET notify-keyspace-events Egx")
+    assert "no event came for set" in move("--yes", status=1)
+    expect([old("INCR n"), old("KEYS *")], [2, [b"n"]])
+    old("SETTINGS SET notify-keyspace-events AE")
+    move("--yes")
+    expect([move.nodes[0].call(line) for line in ("INCR n", "KEYS *")], [3, [b"n"]])
+
+
+def missing_evictions():
+    source = hosted("Eg$lshztxd", "maxmemory-policy allkeys-random")
+    old = Client(source.port)
+    old("SET n 1")
+    move = Move(source.address, 1, PATIENT)
+    move()
+    old("SETTINGS SET maxmemory 1")
+    move.nodes[0].logs("no event came for an eviction")
+
+
+def changing_keys():
+    """The switch compares the keys that the tool could not, and is undone if a write was missed."""
+    source = hosted("AE")
+    without_clients(source)
+    old = Client(source.port, db=3)
+    keys = {"n": "SET n 1 EX 9000", "h": "HSET h f 1", "l": "RPUSH l b a", "z": "ZADD z 0.1 m", "x": "XADD x * f 1", "s": "SADD s 1"}
+    for line in *keys.values(), "XGROUP CREATE x g 0", "XREADGROUP GROUP g c STREAMS x >":
+        old(line)
+    move = Move(source.address, 1, PATIENT, "--watch 0 --db 3:1")
+    node = move.nodes[0]
+    move()
+    for line in "SETTINGS SET notify-keyspace-events E", "INCR n", "SETTINGS SET notify-keyspace-events AE":
+        old(line)
+    for wrong in "COMPARE", "COMPARE 1", "COMPARE 0 n", "COMPARE 99 n", "1 n":
+        assert node.call("A2.MIGRATION SWITCH " + wrong) != b"OK", wrong
+    expect(node.call("A2.MIGRATION SWITCH COMPARE 1 absent " + " ".join(f"1 {key}" for key in reversed(keys))), b"OK")
+    until(lambda: move.status[b"busy"] == 0)
+    assert b'the key "n" in database 1 differs' in move.status[b"failure"], move.status
+    counts, done, moved = [], threading.Event(), Client(node.port, db=1)
+
+    def count():
+        while not done.is_set():
+            counts.append(moved("INCR n"))
+    (thread := threading.Thread(target=count, daemon=True)).start()
+    until(lambda: counts)
+    move("--yes")
+    done.set(), thread.join()
+    expect(counts, list(range(3, 3 + len(counts))))
+
+
 def definitions():
     """Search indexes and functions, which move apart from the keys."""
     subprocess.run(["gcc", "-shared", "-fPIC", "-o", "search.so", f"{SHIMS}/search_module.c"], check=True)

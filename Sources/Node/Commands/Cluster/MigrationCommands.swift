@@ -39,9 +39,10 @@ let migrationCommands: [Command] = [
                 since: "0.10.0", group: "a2", tips: "nondeterministic_output"
             ) { call in call.effect = .walk(StatusWalk()) },
             Command(
-                name: "SWITCH", arity: -2, impact: .administers, flags: changing, arguments: "[FORCE]",
+                name: "SWITCH", arity: -2, impact: .administers, flags: changing,
+                arguments: "[FORCE] [COMPARE db key [db key ...]]",
                 summary:
-                    "Starts to close the server and to serve its data from the cluster. FORCE allows a server that cannot be closed.",
+                    "Starts to close the server and to serve its data from the cluster. FORCE allows a server that cannot be closed. The switch is undone if a key of COMPARE differs from its copy while the server is closed.",
                 since: "0.10.0", group: "a2", conflict: "all members must be up", handler: request),
         ])
 ]
@@ -117,20 +118,38 @@ extension StoredSource {
 
 @Sendable
 private func request(_ call: inout Invocation) throws(CommandError) {
-    let isForced = call.arguments.count == 3 && call.arguments.isWord(2, "force")
-    guard isForced || call.arguments.count == 2 else { throw .syntax }
+    let isForced = call.arguments.count > 2 && call.arguments.isWord(2, "force")
+    let keys = try comparedKeys(call.arguments, from: isForced ? 3 : 2)
     let source = call.node.cluster.source
     let report = source.report
     guard let order = report.order, let move = report.move else { throw .fixed("ERR No move is under way") }
     guard order.node == call.node.id else {
         throw .built("ERR Node \(order.node) runs this move: send the command to that node")
     }
+    guard
+        keys.allSatisfy({
+            $0.database < call.node.configuration.selectableCount && order.databases.source(of: $0.database) != nil
+        })
+    else { throw .databaseOutOfRange }
     let cancels = call.arguments.isWord(1, "cancel")
     guard report.progress.request == nil, move.phase == .forwarding || cancels && move.phase == .returning else {
         throw .fixed("TRYAGAIN A switch is under way")
     }
-    source.update(order) { $0.progress.request = cancels ? .cancel : .switchOver(isForced: isForced) }
+    source.update(order) {
+        $0.progress.request = cancels ? .cancel : .switchOver(isForced: isForced, comparedKeys: keys)
+    }
     call.reply.ok()
+}
+
+private func comparedKeys(_ arguments: Arguments, from start: Int) throws(CommandError) -> [WaitedKey] {
+    if start == arguments.count { return [] }
+    guard arguments.isWord(start, "compare"), arguments.count - start >= 3, (arguments.count - start) % 2 == 1 else {
+        throw .syntax
+    }
+    return try stride(from: start + 1, to: arguments.count, by: 2).map { (index) throws(CommandError) in
+        guard let database = KeyspaceRoute.database(arguments[index]) else { throw .databaseOutOfRange }
+        return WaitedKey(database: database, name: arguments[index + 1].array)
+    }
 }
 
 private final class StatusWalk: Walk {

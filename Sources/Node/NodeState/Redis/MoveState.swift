@@ -150,8 +150,9 @@ public struct SourcePrimary: Equatable, Sendable {
 /// The state that the threads of one node share about a move.
 public struct MoveProgress: Sendable {
     public enum Request: Sendable {
-        /// `isForced`: the operator has stopped the source's writers, so it need not be closed.
-        case switchOver(isForced: Bool)
+        /// `isForced`: the operator has stopped the source's writers, so it need not be closed. The keys have to equal
+        /// their copies once it is.
+        case switchOver(isForced: Bool, comparedKeys: [WaitedKey])
         case cancel
     }
 

@@ -18,8 +18,7 @@ final class ScanFollower {
     private var changed: Set<WaitedKey> = []
     private var changedBytes = 0
     private var streams: Set<WaitedKey> = []
-    /// The server is known to send notifications.
-    private var isNotified = false
+    private var reportedEvictions: Int64 = 0
 
     private static let changedBytesMax = 512 << 20
     private static let roundPauseMilliseconds = 20
@@ -28,14 +27,14 @@ final class ScanFollower {
         let flushes: [String?]
         let functions: [String?]
         let groups: [String?]
-        let changes: Int64
+        let evictions: Int64
 
         init(_ info: InfoText) {
             func calls(_ names: String...) -> [String?] { names.map { info["cmdstat_\($0)"] } }
             flushes = calls("flushall", "flushdb", "swapdb")
             functions = calls("function|load", "function|delete", "function|flush", "function|restore")
             groups = calls("xreadgroup", "xack", "xclaim", "xautoclaim", "xnack", "xackdel")
-            changes = info.integer("rdb_changes_since_last_save") ?? 0
+            evictions = max(info.integer("evicted_keys") ?? 0, 0)
         }
     }
 
@@ -49,18 +48,20 @@ final class ScanFollower {
 
     /// Never returns normally.
     func follow() throws(FollowFailure) {
-        try checkSettings()
-        _ = try FollowFailure.linking { try subscription.reply(to: .init(words: "PSUBSCRIBE", "__key*@*__:*")) }
+        _ = try FollowFailure.linking { try subscription.reply(to: KeyspaceEvent.subscription) }
         writer.keepAlive = takeNotifications
         writer.publish { $0.isScanning = true }
         var before = try counters()
+        let earlierEvictions = before.evictions
         try copyAll(mayBeEmpty: false)
         while true {
             let now = try counters()
             // The reply follows the notifications of all earlier writes.
             _ = try FollowFailure.linking { try subscription.reply(to: .init(words: "PING")) }
             try takeNotifications()
-            if !isNotified, now.changes > before.changes, now.flushes == before.flushes { throw Self.notNotified }
+            guard now.evictions - earlierEvictions <= reportedEvictions else {
+                throw NotificationProof.failure("no event came for an eviction")
+            }
             if now.flushes != before.flushes { try copyAll(mayBeEmpty: true) }
             if now.groups != before.groups { changed.formUnion(streams) }
             if now.functions != before.functions {
@@ -84,21 +85,9 @@ final class ScanFollower {
         }
     }
 
-    private static let notNotified = FollowFailure.stop(
-        "the source refuses PSYNC and does not report all changes: set its notify-keyspace-events to AE, then run "
-            + "REPLICAOF again")
-
-    /// A hosted service may refuse CONFIG too.
-    private func checkSettings() throws(FollowFailure) {
-        let reply = try FollowFailure.linking { try fetcher.connection.call("CONFIG", "GET", "notify-keyspace-events") }
-        guard let letters = reply.elements?.last?.text else { return }
-        guard letters.contains("A"), letters.contains("E") || letters.contains("K") else { throw Self.notNotified }
-        isNotified = true
-    }
-
     private func counters() throws(FollowFailure) -> Counters {
         let replies = try FollowFailure.linking {
-            try ["commandstats", "persistence"].map { try fetcher.connection.reply(to: .init(words: "INFO", $0)) }
+            try ["commandstats", "stats"].map { try fetcher.connection.reply(to: .init(words: "INFO", $0)) }
         }
         return Counters(InfoText(replies.compactMap(\.text).joined(separator: "\n")))
     }
@@ -109,16 +98,10 @@ final class ScanFollower {
 
     private func takeNotifications() throws(FollowFailure) {
         _ = try FollowFailure.linking { try subscription.receive() }
-        for push in subscription.takePushes() {
-            guard let parts = push.elements?.compactMap(\.bytes), parts.count == 4 else { continue }
-            let channel = parts[2].split(separator: UInt8(ascii: ":"), maxSplits: 1, omittingEmptySubsequences: false)
-            let digits = channel[0].drop { $0 != UInt8(ascii: "@") }.dropFirst().dropLast(2)
-            guard channel.count == 2, let database = UInt16(String(decoding: digits, as: UTF8.self)) else { continue }
-            isNotified = true
-            guard isMoved(Int(database)) else { continue }
-            let name = channel[0].starts(with: "__keyspace".utf8) ? Array(channel[1]) : parts[3]
-            if changed.insert(WaitedKey(database: Int(database), name: name)).inserted {
-                changedBytes += name.count + 64
+        for event in subscription.takePushes().compactMap(KeyspaceEvent.init) {
+            if event.name.elementsEqual("evicted".utf8) { reportedEvictions += 1 }
+            if isMoved(event.database), changed.insert(WaitedKey(database: event.database, name: event.key)).inserted {
+                changedBytes += event.key.count + 64
             }
         }
         if changedBytes > Self.changedBytesMax { throw .link("the source changes keys faster than they are copied") }

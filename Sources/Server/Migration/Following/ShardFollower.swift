@@ -32,6 +32,7 @@ final class ShardFollower {
         let refusal = try followStream(PrimaryLink(try run.connect(to: endpoint), run))
         writer.keepAlive = {}
         run.host.notice("\(endpoint) refuses PSYNC, so its keys are copied as they change: \(refusal)")
+        try NotificationProof(run, SourceShard(endpoint: endpoint, slots: shard.slots)).require()
         try ScanFollower(run, endpoint, writer).follow()
     }
 

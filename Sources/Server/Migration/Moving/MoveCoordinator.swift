@@ -86,9 +86,11 @@ final class MoveCoordinator {
             follower = (run, try Thread.start(name: "a2-source") { Follower.follow(run, wakeUp) }, wakeUp)
         }
         record.publish(obstacle: obstacle ?? "")
-        guard case .switchOver(let isForced) = request else { return MigrationHost.sleep(milliseconds: 20) }
+        guard case .switchOver(let isForced, let comparedKeys) = request else {
+            return MigrationHost.sleep(milliseconds: 20)
+        }
         outcome = MoveOutcome()
-        do { try switchOver(isForced: isForced) } catch {
+        do { try switchOver(isForced: isForced, comparing: comparedKeys) } catch {
             outcome.failure = "\(error)"
             if try record.state.phase == .forwarding { endRequest() }
         }
@@ -106,7 +108,7 @@ final class MoveCoordinator {
 
     // MARK: The switch
 
-    private func switchOver(isForced: Bool) throws {
+    private func switchOver(isForced: Bool, comparing keys: [WaitedKey]) throws {
         guard let run = follower?.run, node.cluster.source.report.isFollowing else {
             throw FollowFailure.stop("this node does not follow the source's writes at the moment")
         }
@@ -121,6 +123,7 @@ final class MoveCoordinator {
             return try record.votes().obstacle
         }
         var source = try SourceControl(dialler)
+        try requireNotifications(of: source, for: run)
         try reduceLag { try catchUp(run, with: source, milliseconds: Self.preparationMillisecondsMax) }
 
         let start = SystemClock.monotonicMilliseconds
@@ -128,6 +131,7 @@ final class MoveCoordinator {
         try record.awaitVotes()
         try source.close(isForced: isForced)
         if faults.contains(.skipsCatchUp) { run.cancel() } else { try finishStream(of: run, source) }
+        try FinalComparison(source: source, databases: order.databases, client: record.client).requireEqual(keys)
         try record.enter(.closed, barrier: record.client.versions(of: .all))
         try record.wait(milliseconds: MoveRecord.pauseMillisecondsMax) {
             try record.votes().obstacle ?? keyspaces.obstacle(to: wanted)
@@ -135,6 +139,16 @@ final class MoveCoordinator {
         try record.enter(.switched)
         outcome.warnings = source.warnings
         outcome.pauseMilliseconds = SystemClock.monotonicMilliseconds - start
+    }
+
+    /// The source's setting may have changed since the follower began. Its copy then lacks writes, so it stops.
+    private func requireNotifications(of source: SourceControl, for run: FollowRun) throws(FollowFailure) {
+        for (shard, progress) in zip(source.shards, node.cluster.source.report.shards) where progress.isScanning {
+            do { try NotificationProof(run, shard).require() } catch {
+                if case .stop(let reason) = error { run.stop(reason) }
+                throw error
+            }
+        }
     }
 
     /// Each round leaves only the writes that were made during it.

@@ -67,11 +67,9 @@ final class KeyEncoder {
         if let text = string(of: handle) {
             value.append(DumpPayload.typeString)
             text.withView { RDBString.append($0, to: &value) }
-        } else if let hash = handle.peekCollection(), hash.hasFieldDeadlines, isFinal {
-            RDBCollectionForm.append(fieldsOf: hash, to: &value)
-            hasDumpedFieldDeadlines = true
         } else if let collection = handle.peekCollection() {
-            encode(collection)
+            collection.appendRDBValue(withFieldDeadlines: isFinal, to: &value)
+            if isFinal, collection.hasFieldDeadlines { hasDumpedFieldDeadlines = true }
         }
         layout.append(
             key: handle.name, value.view, database: key.database, deadline: handle.deadlineMilliseconds, to: &output)
@@ -139,12 +137,6 @@ final class KeyEncoder {
         return key.bytes(of: key.peek())?.array
     }
 
-    private func encode(_ collection: CollectionHandle) {
-        RDBCollectionForm.append(collection.type, parts: collection.partCount, to: &value) {
-            collection.forEachPart($0)
-        }
-    }
-
     private func remember(_ key: WaitedKey, _ handle: KeyHandle) {
         let collection = handle.peekCollection()
         let outline = collection.flatMap { $0.count >= Self.largeCountMin ? Outline($0) : nil }
@@ -162,7 +154,7 @@ final class KeyEncoder {
         guard let collection = handle.peekCollection() else { return }
         if collection.count >= Self.largeCountMin { hasReadLargeKey = true }
         value.removeAll()
-        encode(collection)
+        collection.appendRDBValue(withFieldDeadlines: false, to: &value)
         restore(key, deadline: handle.deadlineMilliseconds)
         guard collection.hasFieldDeadlines else { return }
         collection.forEach { commands.expire($0.name.array, of: key.name, at: $0.deadlineMilliseconds) }
@@ -192,5 +184,12 @@ extension ReplicaCommands {
     func expire(_ field: [UInt8], of key: [UInt8], at deadline: Int64?) {
         guard let deadline else { return }
         append("HPEXPIREAT", key, Array("\(deadline)".utf8), Array("FIELDS".utf8), Array("1".utf8), field)
+    }
+}
+
+extension CollectionHandle {
+    func appendRDBValue(withFieldDeadlines: Bool, to output: inout ByteBuffer) {
+        if withFieldDeadlines, hasFieldDeadlines { return RDBCollectionForm.append(fieldsOf: self, to: &output) }
+        RDBCollectionForm.append(type, parts: partCount, to: &output) { forEachPart($0) }
     }
 }

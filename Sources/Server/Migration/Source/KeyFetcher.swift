@@ -10,7 +10,8 @@ import A2RESPClient
 public final class KeyFetcher {
     public let connection: Connection
     private var selected = 0
-    private let hasExpireTime: Bool
+    /// Otherwise deadlines are computed from this machine's clock, and are not exact.
+    let hasExpireTime: Bool
 
     public struct Dump: Equatable {
         public let payload: [UInt8]

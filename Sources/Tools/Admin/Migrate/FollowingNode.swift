@@ -62,6 +62,16 @@ struct FollowingNode {
         }
     }
 
+    /// A sentence for each shard on how the node follows it.
+    func methods() throws -> [String] {
+        var linked = SystemClock.monotonicMilliseconds
+        return zip(sources, try shards(&linked)).map { source, shard in
+            shard["method"] == "scan"
+                ? "\(source.endpoint) refuses PSYNC, and is followed by its keyspace notifications"
+                : "\(source.endpoint) is followed by its replication stream (PSYNC)"
+        }
+    }
+
     /// Returns when the node has applied every write that the source has made so far.
     func catchUp(withinMilliseconds limit: Int64, _ progress: Progress? = nil) throws {
         defer { progress?.end() }

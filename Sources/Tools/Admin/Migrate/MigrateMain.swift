@@ -110,7 +110,8 @@ private struct Move {
         step(3, "copy")
         try awaitCopy(of: server)
         step(4, "verify")
-        if tool.has("no-verify") { tool.print("skipped") } else { try verify(server) }
+        if tool.has("no-verify") { tool.print("skipped") }
+        let changing = tool.has("no-verify") ? [] : try verify(server)
         step(5, "switch")
         tool.print("connections through the cluster: \(try target.forwardingClientCount())")
         try listDirectClients(of: server)
@@ -118,12 +119,17 @@ private struct Move {
             return tool.print("not switched: point all clients at the cluster, then run this command again with --yes")
         }
         let indexes = try SourceIndexes(server)
-        try target.run(["A2.MIGRATION", "SWITCH"] + (tool.has("writers-stopped") ? ["FORCE"] : []))
+        let options = (tool.has("writers-stopped") ? ["FORCE"] : []) + (changing.isEmpty ? [] : ["COMPARE"])
+        try target.run(
+            ["A2.MIGRATION", "SWITCH"] + options, then: changing.flatMap { [Array("\($0.database)".utf8), $0.name] })
         let end = try awaitSwitch()
         guard end.phase == nil, end.list("switched").contains(source.order.subject) else {
             throw ToolFailure.refused("not switched, and the cluster keeps forwarding: \(end["failure"])")
         }
         try forgetLogin()
+        if !changing.isEmpty {
+            tool.print("no difference in the other \(changing.count) keys while the source was closed")
+        }
         tool.print("switched: commands were held for \(end.number("pause-ms")) ms, and the cluster has the data now")
         try indexes.copy(to: target.connection, tool)
     }
@@ -145,6 +151,7 @@ private struct Move {
     private func awaitCopy(of server: LiveRedis) throws {
         let node = FollowingNode(target.connection, sources: server.connections)
         let keyCount = try node.awaitTransfer(Progress(tool, "copying"))
+        try node.methods().forEach(tool.print)
         try node.catchUp(withinMilliseconds: 3_600_000, Progress(tool, "catching up"))
         // A node that has resumed after a restart no longer knows the count.
         tool.print((keyCount > 0 ? "\(keyCount) keys were copied, and " : "") + "the cluster follows every write")
@@ -218,7 +225,8 @@ private struct Move {
         tool.print("point all clients at the source, then run this command with --cancel instead of --back")
     }
 
-    private func verify(_ server: LiveRedis) throws {
+    /// Returns the keys that change too often to be compared while the source is open.
+    private func verify(_ server: LiveRedis) throws -> [WaitedKey] {
         let node = FollowingNode(target.connection, sources: server.connections)
         var copy = try LiveRedis(target.connection, ImportRules(tool), tool, isFollower: true)
         copy.databases = source.order.databases.ofTargets
@@ -239,10 +247,14 @@ private struct Move {
             throw ToolFailure.refused(
                 "\(different.count) keys differ, so nothing was switched: copy again with --force")
         }
-        let open = diff.differences.count
+        let open = diff.sorted.map(\.key)
+        guard open.allSatisfy({ $0.database < Limits.databasesMax }) else {
+            throw ToolFailure.refused("the source's functions keep changing, so nothing was switched: try again later")
+        }
         tool.print(
-            "no difference in \(diff.comparedCount) keys"
-                + (open > 0 ? "; \(open) change too often to be compared" : ""))
+            "no difference in \(max(diff.comparedCount - open.count, 0)) keys"
+                + (open.isEmpty ? "" : "; \(open.count) more change too often, and the switch compares them"))
+        return open
     }
 
     private func confirm() -> Bool {

@@ -69,9 +69,9 @@ struct MoveTarget {
 
     func forwardingClientCount() throws -> Int64 { try statuses().reduce(0) { $0 &+ $1.number("clients") } }
 
-    func run(_ words: [String]) throws {
-        guard let error = try connection.call(words.map { Array($0.utf8) }, timeoutMilliseconds: 30_000).errorText
-        else { return }
+    func run(_ words: [String], then more: [[UInt8]] = []) throws {
+        let command = words.map { Array($0.utf8) } + more
+        guard let error = try connection.call(command, timeoutMilliseconds: 30_000).errorText else { return }
         throw ToolFailure.refused("\(connection.endpoint): \(error.replacing("FORCE", with: "--force"))")
     }
 

@@ -4,6 +4,7 @@ import A2CRDT
 import A2Commands
 import A2Consensus
 import A2Keyspace
+import A2Migration
 import A2NodeState
 import A2OS
 import A2Options

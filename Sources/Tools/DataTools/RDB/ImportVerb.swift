@@ -4,6 +4,7 @@ import A2CRDT
 import A2Commands
 import A2JSON
 import A2Keyspace
+import A2Migration
 import A2NodeState
 import A2OS
 import A2Options
@@ -62,23 +63,9 @@ struct ImportedKey {
 
     /// The key as clients see it.
     var visible: VisibleKey {
-        var key = VisibleKey(database: database, name: name, value: .string([]), deadline: deadline)
-        if type == .string {
-            key.value = .string(value.array)
-            return key
-        }
-        var parts: [[UInt8]] = []
-        var place = 0
-        NameList.forEach(in: value) { part in
-            if place < 2 {
-                parts.append(part.array)
-            } else if let deadline = part.canonicalInteger, deadline > 0 {
-                key.fieldDeadlines[parts[parts.count - 2]] = deadline
-            }
-            place = place + 1 == partsPerElement ? 0 : place + 1
-        }
-        key.value = .collection(type, parts)
-        return key
+        VisibleKey(
+            database: database, name: name, type: type, read: value, partsPerElement: partsPerElement,
+            deadline: deadline)
     }
 }
 

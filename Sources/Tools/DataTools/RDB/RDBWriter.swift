@@ -2,6 +2,7 @@
 import A2Base
 import A2CRDT
 import A2Commands
+import A2Migration
 import A2NodeState
 import A2Options
 import A2RDB

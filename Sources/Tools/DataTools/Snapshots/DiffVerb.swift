@@ -5,6 +5,7 @@ import A2CRDT
 import A2Consensus
 import A2JSON
 import A2Keyspace
+import A2Migration
 import A2NodeState
 import A2OS
 import A2Options

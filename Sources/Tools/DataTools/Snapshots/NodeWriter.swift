@@ -3,6 +3,7 @@
 import A2Base
 import A2CRDT
 import A2Keyspace
+import A2Migration
 import A2NodeState
 import A2RESP
 import A2RESPClient

@@ -6,6 +6,7 @@ import A2Base
 import A2CRDT
 import A2Execution
 import A2Keyspace
+import A2Migration
 import A2NodeState
 import A2OS
 import A2Options

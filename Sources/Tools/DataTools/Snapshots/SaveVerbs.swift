@@ -2,6 +2,7 @@
 import A2Base
 import A2CRDT
 import A2Keyspace
+import A2Migration
 import A2OS
 import A2Options
 import A2Storage

@@ -6,6 +6,7 @@ import A2Migration
 import A2NodeState
 import A2OS
 import A2Options
+import A2RDB
 import A2RESPClient
 import A2Storage
 import A2ToolSupport
@@ -178,4 +179,19 @@ public struct ValueDiff {
 
 extension VisibleKey {
     fileprivate var identity: WaitedKey { WaitedKey(database: database, name: name.array) }
+}
+
+extension ComparedValue {
+    /// The elements that the other side lacks, or of a list those from the first difference on.
+    fileprivate func shown(against other: ComparedValue?) -> String {
+        let others = other?.type == type ? other?.elements ?? [] : []
+        let known = Set(others)
+        let own =
+            type == .list || type == .string
+            ? Array(elements.dropFirst(type == .list ? zip(elements, others).prefix { $0 == $1 }.count : 0))
+            : elements.filter { !known.contains($0) }
+        var words = ["\(type.name)"] + own.prefix(16).joined().map { $0.withView(\.quoted) }
+        if own.count < elements.count || own.count > 16 { words.append("(\(elements.count) elements in all)") }
+        return (words + (deadline.map { ["until \(TimeText.utc($0))"] } ?? [])).joined(separator: " ")
+    }
 }

@@ -4,20 +4,14 @@ import A2CRDT
 import A2Commands
 import A2JSON
 import A2Keyspace
+import A2Migration
 import A2NodeState
 import A2RDB
 import A2RESPClient
 import A2Storage
 import A2ToolSupport
 
-struct VisibleKey {
-    let database: Int
-    let name: ByteView
-    var value: VisibleValue
-    let deadline: Int64?
-    /// The deadlines of hash fields that have one.
-    var fieldDeadlines: [[UInt8]: Int64] = [:]
-
+extension VisibleKey {
     /// Whether it is in a system database.
     var isOfSystem: Bool { database >= Limits.databasesMax }
 

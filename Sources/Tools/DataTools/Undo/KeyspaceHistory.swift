@@ -6,6 +6,7 @@ import A2Commands
 import A2Consensus
 import A2Execution
 import A2Keyspace
+import A2Migration
 import A2NodeState
 import A2OS
 import A2PeerWire

@@ -6,6 +6,7 @@ import A2CRDT
 import A2Execution
 import A2JSON
 import A2Keyspace
+import A2Migration
 import A2ToolSupport
 
 extension PastSnapshot {

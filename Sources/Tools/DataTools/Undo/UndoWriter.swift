@@ -3,6 +3,7 @@
 import A2Base
 import A2CRDT
 import A2Keyspace
+import A2Migration
 import A2OS
 import A2RDB
 import A2RESP

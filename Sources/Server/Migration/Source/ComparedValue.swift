@@ -3,19 +3,18 @@ import A2Base
 import A2CRDT
 import A2JSON
 import A2RDB
-import A2ToolSupport
 
 public struct ComparedValue: Equatable {
     private let fingerprint: UInt128
-    private let type: ValueType
-    private let deadline: Int64?
+    public let type: ValueType
+    public let deadline: Int64?
     /// Kept only for --values.
-    private let elements: [[[UInt8]]]
+    public let elements: [[[UInt8]]]
 
     public static func == (left: ComparedValue, right: ComparedValue) -> Bool { left.fingerprint == right.fingerprint }
 
     /// Nil if the key has expired.
-    init?(_ key: VisibleKey, at now: Int64, isShown: Bool) {
+    public init?(_ key: VisibleKey, at now: Int64, isShown: Bool) {
         guard key.deadline ?? .max > now else { return nil }
         var (type, parts): (ValueType, [[UInt8]])
         switch key.value {
@@ -63,19 +62,6 @@ public struct ComparedValue: Equatable {
         self.elements = isShown ? elements : []
     }
 
-    /// The elements that the other side lacks, or of a list those from the first difference on.
-    func shown(against other: ComparedValue?) -> String {
-        let others = other?.type == type ? other?.elements ?? [] : []
-        let known = Set(others)
-        let own =
-            type == .list || type == .string
-            ? Array(elements.dropFirst(type == .list ? zip(elements, others).prefix { $0 == $1 }.count : 0))
-            : elements.filter { !known.contains($0) }
-        var words = ["\(type.name)"] + own.prefix(16).joined().map { $0.withView(\.quoted) }
-        if own.count < elements.count || own.count > 16 { words.append("(\(elements.count) elements in all)") }
-        return (words + (deadline.map { ["until \(TimeText.utc($0))"] } ?? [])).joined(separator: " ")
-    }
-
     private static func canonical(document text: [UInt8]) -> [UInt8] {
         let sorted = text.withView { try? ParsedValue(text: $0) }?.withValue(\.withSortedMembers)
         return sorted?.withView { PackedValue($0).text } ?? text
@@ -89,7 +75,7 @@ public struct ComparedValue: Equatable {
 
     /// The entries, the last id, and each group's position and pending entries. Writing the cells in the RDB format
     /// and reading them again merges those of several regions.
-    static func elements(ofStream cells: [[UInt8]]) -> [[[UInt8]]] {
+    public static func elements(ofStream cells: [[UInt8]]) -> [[[UInt8]]] {
         var payload = ByteBuffer()
         RDBCollectionForm.append(.stream, parts: cells.count, to: &payload) { show in
             for cell in cells { cell.withView(show) }
