@@ -1223,7 +1223,7 @@ complete -c a2 -n '__a2_is migrate' -l db -x -d 'Move only database N of the sou
 complete -c a2 -n '__a2_is migrate' -l strong -x -d 'Make these keys strong at the switch. auto accepts the check\'s proposals, and none declines them.'
 complete -c a2 -n '__a2_is migrate' -l watch -x -d 'How long the first check reads the source\'s commands (default 5).'
 complete -c a2 -n '__a2_is migrate' -l check -d 'Only check the source and its workload, and change nothing.'
-complete -c a2 -n '__a2_is migrate' -l cancel -d 'End a move before its switch, once the clients use the source again.'
+complete -c a2 -n '__a2_is migrate' -l cancel -d 'End a move before its switch, once the clients use the source again. The copy then rejects writes.'
 complete -c a2 -n '__a2_is migrate' -l back -d 'After a switch, copy the data back to the source, and forward to it again.'
 complete -c a2 -n '__a2_is migrate' -l source-address -x -d 'Address at which the nodes reach the source, if it differs.'
 complete -c a2 -n '__a2_is migrate' -l force -d 'Replace the keys that the receiving side has, and start the copy again.'

@@ -153,6 +153,12 @@ public final class Node: Sendable {
         let move = stored.move
         // Before clients may write: see `Audience.followedDatabases`.
         listeners.audience.followedDatabases = stored.hasPosition ? order?.databases.targetMask ?? 0 : 0
+        // Before a cancelled move stops forwarding, so that both sides never accept writes.
+        let refilled = move?.phase.stance == .serves ? 0 : order?.databases.targetMask ?? 0
+        if case let closed = stored.closedDatabases & ~refilled, closed != cluster.source.closedDatabases {
+            cluster.source.closedDatabases = closed
+            refreshSlowPath()
+        }
         guard cluster.source.adopt(order, move) else { return }
         let isReplica = order != nil && move == nil
         self[gate: .following] = isReplica ? WriteGate("READONLY You can't write against a read only replica.") : nil
@@ -176,7 +182,7 @@ public final class Node: Sendable {
 
     private enum SlowPath {
         static let none: UInt8 = 0
-        /// Memory is limited, or a write gate is closed.
+        /// Memory is limited, or a write gate or a database is closed.
         static let ofWrites: UInt8 = 1
         static let ofAll: UInt8 = 2
     }
@@ -186,7 +192,7 @@ public final class Node: Sendable {
         gates.withLock { gates in
             let checksAll =
                 isLoading || cluster.source.isMoving || !listeners.audience.events.isDisjoint(with: [.new, .miss])
-            let checksWrites = gates.first != nil || memory.limitBytes > 0
+            let checksWrites = gates.first != nil || memory.limitBytes > 0 || cluster.source.closedDatabases != 0
             slowPath.store(
                 checksAll ? SlowPath.ofAll : checksWrites ? SlowPath.ofWrites : SlowPath.none, ordering: .relaxed)
         }

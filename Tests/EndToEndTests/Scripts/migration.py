@@ -134,6 +134,14 @@ def second_source():
     expect([each("INCR n") for each in (first, stays, moved)], [102, 202, 4])
     expect(Client(source.port, db=3)("MGET n s:n"), [b"4", b"1"])
     move("--cancel --force")
+    expect([first("INCR n"), moved("GET n")], [103, b"4"])
+    expect(transaction(Client(move.nodes[0].port, db=1), "SELECT 0", "INCR n"), [b"OK", 104])
+    refusals = [moved("INCR n"), first("FLUSHALL"), first("COPY n m DB 1"), transaction(first, "SELECT 1", "INCR n"),
+                first("EVAL", "redis.call('SELECT', 1) redis.call('DEL', 'n')", 0)]
+    assert all("cancelled move" in str(reply) for reply in refusals), refusals
+    until(lambda: "move-cancelled" in str(first("A2.HEALTH")))
+    move("--yes --force --writers-stopped")
+    expect(moved("INCR n"), 5)
 
 
 def other_databases():
@@ -160,6 +168,7 @@ def lost_keys():
     source.kill(), source.start()
     move.nodes[0].logs("has only 1 keys")
     move("--cancel --force")
+    expect(client("REPLICAOF NO ONE"), b"OK")
     for number in range(50):
         expect(client("APPEND", number, "x" * 200_000), 200_001)
     without_clients(source)

@@ -91,9 +91,14 @@ private final class MoveStory {
         }
     }
 
-    func end() {
+    func stopClients() {
         isCounting = false
         for join in clients { join() }
+        clients = []
+    }
+
+    func end() {
+        stopClients()
         redis.kill()
     }
 }
@@ -111,6 +116,39 @@ private let regions = Layout(regions: [1, 1, 1])
                 story.turn(toSwitched: isSwitched)
                 cluster.expect("A2.KEYSPACE OF s:", at: 2, gives: isSwitched ? "db0-s:" : "")
             }
+            story.end()
+        }
+    }
+
+    @Test(
+        "After a cancellation no node accepts a write until the operator opens the copy",
+        arguments: [regions, Layout(copies: 2)])
+    func cancellation(layout: Layout) {
+        simulate(layout) { cluster in
+            let story = MoveStory(cluster, hasKeyspace: true)
+            for isSwitched in [true, false] { story.turn(toSwitched: isSwitched) }
+            story.stopClients()
+            cluster.ask(cluster[1], "A2.MIGRATION CANCEL")
+            func awaitAll(_ lines: [String], areRefused: Bool) {
+                for (node, line) in cluster.nodes.flatMap({ node in lines.map { (node, $0) } }) {
+                    let client = cluster.client(node.id)
+                    cluster.wait {
+                        let before = story.redis.counters
+                        let reply = client.call(line)
+                        let isWrittenHere = !reply.isError && story.redis.counters == before
+                        cluster.expect(!areRefused || !isWrittenHere, "node \(node.id) has run \(line) on its copy")
+                        let isDone = areRefused ? reply.errorText?.hasPrefix("READONLY") == true : isWrittenHere
+                        return isDone ? nil : "\(line) gives \(reply.leaves) on node \(node.id)"
+                    }
+                }
+            }
+            let writes = ["INCR c:1", "INCR s:1"]
+            awaitAll(writes, areRefused: true)
+            cluster.wait { cluster.client(2).call("A2.KEYSPACE OF s:").text == "db0-s:" ? nil : "no keyspace" }
+            cluster.crash([cluster[2]], losesPower: true)
+            awaitAll(writes, areRefused: true)
+            cluster.ask(cluster[3], "REPLICAOF NO ONE")
+            awaitAll(writes, areRefused: false)
             story.end()
         }
     }

@@ -22,7 +22,9 @@ let migrationCommands: [Command] = [
                 since: "0.10.0", group: "a2", conflict: "all members must be up", handler: begin),
             Command(
                 name: "CANCEL", arity: 2, impact: .administers, flags: changing,
-                summary: "Ends a move before its switch. The cluster keeps its copy of the keys.", since: "0.10.0",
+                summary:
+                    "Ends a move before its switch. The cluster keeps its copy of the keys, which rejects writes until REPLICAOF NO ONE.",
+                since: "0.10.0",
                 group: "a2", handler: request),
             Command(
                 name: "START", arity: -4, impact: .administers, flags: changing.union(.walks),
@@ -174,6 +176,7 @@ private final class StatusWalk: Walk {
         let lists: KeyValuePairs = [
             "strong": (report.move?.wantedKeyspaces ?? []).map(\.declaration), "existing": existing.map(\.declaration),
             "switched": switched, "warnings": outcome.warnings,
+            "closed": (0..<call.node.configuration.selectableCount).filter(source.isClosed).map { "\($0)" },
         ]
         call.reply.map(11 + lists.count)
         call.reply.field("source", report.order?.address)

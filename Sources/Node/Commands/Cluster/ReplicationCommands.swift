@@ -10,7 +10,7 @@ import A2RESP
 let replicationCommands: [Command] = [
     followRow(
         "REPLICAOF", since: "5.0.0",
-        "Makes the cluster a read-only copy of a Redis server or Redis Cluster, or with NO ONE writable again. FORCE replaces existing keys, starts a new full transfer, or overrides the node that follows."
+        "Makes the cluster a read-only copy of a Redis server or Redis Cluster, or with NO ONE writable again, also after a cancelled move. FORCE replaces existing keys, starts a new full transfer, or overrides the node that follows."
     ),
     followRow("SLAVEOF", since: "1.0.0", "The former name of REPLICAOF."),
     Command(
@@ -129,6 +129,7 @@ final class OrderWalk: Walk {
         } else if former != nil || order != nil {
             stored.store(order, move: move)
         }
+        if order == nil, refusal == nil { stored.setClosed(false, .whole) }
     }
 
     override func finish(_ call: inout Invocation) {

@@ -112,6 +112,9 @@ extension CommandError {
     )
     static let needsSwitch = CommandError.fixed(
         "ERR This command cannot be forwarded to Redis: finish a2 migrate first")
+    public static let cancelledMove = CommandError.fixed(
+        "READONLY This database is the stale copy of a cancelled move from Redis: use the old server, or open the copy with REPLICAOF NO ONE"
+    )
     public static let switchIsStuck = CommandError.fixed(
         "TRYAGAIN The switch between Redis and this cluster has not finished; see a2 cluster status")
 }

@@ -153,6 +153,17 @@ let resourceRules: [FindingRule] = [
         ]
     },
     FindingRule(
+        code: "move-cancelled", severity: .warning, isShared: true,
+        meaning: "A move from a Redis server was cancelled, so its stale copy rejects the writes of clients.",
+        nextStep: "once no client uses both sides, REPLICAOF NO ONE opens the copy"
+    ) { facts in
+        let all = 0..<facts.node.configuration.selectableCount
+        let closed = all.filter(facts.node.cluster.source.isClosed).map { "\($0)" }
+        if closed.isEmpty { return [] }
+        let place = closed.count == all.count ? "all databases" : "database " + closed.joined(separator: ", ")
+        return [Observation(evidence: "writes are rejected in \(place)")]
+    },
+    FindingRule(
         code: "move-unfinished", severity: .warning, isShared: true,
         meaning: "A move from a Redis server, or back to it, is under way.", nextStep: "a2 migrate continues the move"
     ) { facts in

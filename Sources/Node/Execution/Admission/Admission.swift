@@ -96,6 +96,7 @@ struct Admission {
             switch caller {
             case .client(let protocolVersion, let loop):
                 if let loop, let reason = try call.reasonToWait(loop, declaredRules) { return .wait(reason) }
+                if node.cluster.source.closedDatabases != 0 { try call.checkClosedDatabases(protocolVersion) }
                 var keyspaces = keyspaces
                 if let move = loop?.move, let route = try call.route(during: move, &keyspaces, protocolVersion) {
                     return route
@@ -218,6 +219,7 @@ struct Admission {
         guard flags.contains(.write), isShortOfMemory || !node.admitsPlainly(flags) else { return }
         if !session.pointee.strong.isHosted, let gate = node.shutGate { throw .built(gate.text) }
         if node.cluster.source.isMoving { try checkScriptDuringMove() }
+        if writesClosedDatabase(command, arguments, in: session.pointee.database) { throw .cancelledMove }
         if isShortOfMemory, flags.contains(.denyOutOfMemory) { throw .outOfMemory }
     }
 
@@ -259,12 +261,39 @@ struct Admission {
     /// A script of another database must not change the copy.
     @inline(never)
     private func checkScriptDuringMove() throws(CommandError) {
-        let database = session.pointee.database
-        let reach = command.pointee.reach
-        let written =
-            reach == .flushAll
-            ? Array(0..<Limits.databasesMax) : [database, KeyspaceRoute.otherDatabase(arguments, reach) ?? database]
+        let written = Self.writtenDatabases(command, arguments, in: session.pointee.database)
         if written.contains(where: { node.cluster.source.phase(of: $0)?.stance == .forwards }) { throw .crossesMove }
+    }
+
+    /// For a write with a valid arity.
+    private static func writtenDatabases(_ command: Command.Reference, _ arguments: Arguments, in database: Int)
+        -> [Int]
+    {
+        let reach = command.pointee.reach
+        return reach == .flushAll
+            ? Array(0..<Limits.databasesMax) : [database, KeyspaceRoute.otherDatabase(arguments, reach) ?? database]
+    }
+
+    private func writesClosedDatabase(_ command: Command.Reference, _ arguments: Arguments, in database: Int) -> Bool {
+        node.cluster.source.closedDatabases != 0 && command.pointee.flags.contains(.write)
+            && Self.writtenDatabases(command, arguments, in: database).contains(where: node.cluster.source.isClosed)
+    }
+
+    /// Comes before the routes, so that it holds for all kinds of data. The owner of a strong keyspace does not repeat it,
+    /// because an adoption has to fill the keyspace of a closed database.
+    @inline(never)
+    private func checkClosedDatabases(_ protocolVersion: UInt8) throws(CommandError) {
+        guard !session.pointee.strong.isHosted, hasValidArity else { return }
+        var database = session.pointee.database
+        // A queued command may follow a SELECT, so its database is known only at EXEC.
+        var isRefused = !isQueued && writesClosedDatabase(command, arguments, in: database)
+        executed?.forEach { command, arguments in
+            if command.pointee.reach == .select { database = KeyspaceRoute.database(arguments[1]) ?? database }
+            if writesClosedDatabase(command, arguments, in: database) { isRefused = true }
+        }
+        guard isRefused else { return }
+        try checkClient(protocolVersion)
+        throw .cancelledMove
     }
 
     // MARK: Strong keyspaces

@@ -82,6 +82,7 @@ public struct StoredSource {
     private var orderKey: KeyHandle { key(Self.orderName) }
     private var positionKey: KeyHandle { key(Self.positionName) }
     private var switchedKey: KeyHandle { key(ByteView("{a2}source-switched")) }
+    private var closedKey: KeyHandle { key(ByteView("{a2}source-closed")) }
 
     private func value(of key: KeyHandle) -> ByteView? { key.bytes(of: key.peek()) }
 
@@ -100,6 +101,15 @@ public struct StoredSource {
     public func note(_ order: SourceOrder, isSwitched: Bool) {
         let subjects = switched.filter { $0 != order.subject } + (isSwitched ? [order.subject] : [])
         subjects.suffix(Self.switchedCountMax).joined(separator: "\n").withBytes { switchedKey.set(.bytes($0)) }
+    }
+
+    /// A bit for each database that holds the stale copy of a cancelled move, and rejects the writes of clients.
+    public var closedDatabases: UInt32 { value(of: closedKey).flatMap { UInt32($0.string) } ?? 0 }
+
+    public func setClosed(_ isClosed: Bool, _ databases: DatabaseMap) {
+        let mask = isClosed ? closedDatabases | databases.targetMask : closedDatabases & ~databases.targetMask
+        guard mask != closedDatabases else { return }
+        if mask == 0 { closedKey.delete() } else { "\(mask)".withBytes { closedKey.set(.bytes($0)) } }
     }
 
     public func vote(of node: UInt8) -> MoveVote? {
@@ -175,6 +185,7 @@ public final class SourceStatus: Sendable {
 
     private let changes = Atomic<UInt64>(0)
     private let moving = Atomic<Bool>(false)
+    private let closed = Atomic<UInt32>(0)
     /// The traffic that this node has forwarded.
     public let workload = Guarded(WorkloadSummary())
     public let forwardingClients = Atomic<Int>(0)
@@ -185,6 +196,14 @@ public final class SourceStatus: Sendable {
     /// Rises when the order, the state of its move or the source's primaries have changed.
     public var generation: UInt64 { changes.load(ordering: .acquiring) }
     public var isMoving: Bool { moving.load(ordering: .acquiring) }
+
+    /// `StoredSource.closedDatabases`, without those that a new order fills.
+    public internal(set) var closedDatabases: UInt32 {
+        get { closed.load(ordering: .acquiring) }
+        set { closed.store(newValue, ordering: .releasing) }
+    }
+
+    public func isClosed(_ database: Int) -> Bool { closedDatabases >> database & 1 == 1 }
 
     /// Nil unless the database is being moved.
     public func phase(of database: Int) -> MoveState.Phase? {

@@ -175,7 +175,7 @@ final class ShardWriter {
                 "the source has \(keyCount == 0 ? "no" : "only \(keyCount)") keys, perhaps after a restart without its data. "
                     + "The keys here were kept. Run "
                     + (run.isOfMove
-                        ? "a2 migrate with --cancel --force to use them, or with --force to remove them"
+                        ? "a2 migrate with --cancel --force and then REPLICAOF NO ONE to use them, or with --force to remove them"
                         : "REPLICAOF NO ONE to use them, or REPLICAOF with FORCE to remove them"))
         }
         try transact {

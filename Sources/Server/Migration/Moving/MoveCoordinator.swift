@@ -74,9 +74,13 @@ final class MoveCoordinator {
     private func forward() throws {
         if case .cancel = request {
             let former = try record.state.formerKeyspaces
-            try record.edit { move, _ in move = nil }
+            try record.edit { move, visit in
+                visit.storedSource.setClosed(true, order.databases)
+                move = nil
+            }
             keyspaces.adopt(former)
-            return host.notice("the move from \(order.address) is cancelled")
+            return host.notice(
+                "the move from \(order.address) is cancelled, and its copy here rejects writes until REPLICAOF NO ONE")
         }
         let obstacle = try record.votes().obstacle
         if follower?.run.isCancelled == true { stopFollower() }
@@ -186,6 +190,7 @@ final class MoveCoordinator {
     private func finishSwitch() throws {
         try record.edit { move, visit in
             visit.storedSource.note(order, isSwitched: true)
+            visit.storedSource.setClosed(false, order.databases)
             move = nil
         }
         host.notice("switched from \(order.address): this cluster has the data now")

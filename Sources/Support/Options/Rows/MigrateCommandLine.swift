@@ -14,7 +14,9 @@ extension Subcommand {
                 "Make these keys strong at the switch. auto accepts the check's proposals, and none declines them."),
             CommandFlag("watch", value: "SECONDS", "How long the first check reads the source's commands (default 5)."),
             CommandFlag("check", "Only check the source and its workload, and change nothing."),
-            CommandFlag("cancel", "End a move before its switch, once the clients use the source again."),
+            CommandFlag(
+                "cancel",
+                "End a move before its switch, once the clients use the source again. The copy then rejects writes."),
             CommandFlag("back", "After a switch, copy the data back to the source, and forward to it again."),
             CommandFlag(
                 "source-address", value: "HOST:PORT", "Address at which the nodes reach the source, if it differs."),

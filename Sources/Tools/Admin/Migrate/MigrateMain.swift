@@ -58,7 +58,7 @@ private struct Move {
         var status = try target.status()
         if status.phase != nil { try joinRunningMove(status) }
         if tool.has("cancel") {
-            try cancel()
+            try cancel(status)
             return ExitStatus.success
         }
         status = try target.wait("an earlier switch") { !$0.isChanging }
@@ -188,7 +188,7 @@ private struct Move {
         return !clients.isEmpty
     }
 
-    private func cancel() throws {
+    private func cancel(_ status: MoveStatus) throws {
         let count = try target.forwardingClientCount()
         // Under --db, subscribers may belong to the cluster's other applications.
         let hasSubscribers = source.order.databases.isWhole && target.hasSubscribers
@@ -202,8 +202,15 @@ private struct Move {
             throw ToolFailure.refused("not cancelled: the switch back was faster")
         }
         try forgetLogin()
+        guard status.phase?.stance == .forwards else {
+            return tool.print("cancelled: the cluster keeps the data, and \(source.order.address) does not get it")
+        }
+        if try target.statuses().contains(where: { $0.reply["closed"] == nil }) {
+            tool.warn("nodes of release 0.10 still accept writes to the stale copy: let no client use them")
+        }
         tool.print(
-            "cancelled: the cluster keeps its keys, and no longer exchanges any write with \(source.order.address)")
+            "cancelled: \(source.order.address) has the data. The cluster keeps a stale copy, which rejects writes "
+                + "until you send it REPLICAOF NO ONE")
     }
 
     private func goBack(_ status: MoveStatus) throws {
