@@ -25,7 +25,7 @@ def homes(node):
 
 def node_with_http(flags, number, peer_port):
     http = free_port()
-    node = Node(f"--http 127.0.0.1:{http} {flags}", number, peer_port)
+    node = Node(f"--http 127.0.0.1:{http} --http-tls no {flags}", number, peer_port)
     node.http = http
     return node
 

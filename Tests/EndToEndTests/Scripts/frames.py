@@ -22,7 +22,7 @@ def command(line):
 
 def serve(flags=""):
     port = free_port()
-    node = Node(f"--grpc 127.0.0.1:{port} {flags}")
+    node = Node(f"--grpc 127.0.0.1:{port} --grpc-tls no {flags}")
     node.grpc_port = port
     return node
 

@@ -10,7 +10,7 @@ DETECTION_SECONDS_MAX = 15
 def start(count=2, flags=""):
     def make_node(flags, number, peer_port, **options):
         port = free_port()
-        node = Node(f"{flags} --http 127.0.0.1:{port} --log-segment-bytes 1mb", number, peer_port, **options)
+        node = Node(f"{flags} --http 127.0.0.1:{port} --http-tls no --log-segment-bytes 1mb", number, peer_port, **options)
         node.get = lambda path: urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{port}{path}", timeout=40).read().decode()
         return node
 

@@ -78,9 +78,9 @@ def install():
     sh(f"""kubectl create secret generic a2 --from-literal=peers={os.urandom(32).hex()} --from-literal=password=sesame
         {BINARY} generate helm -o chart && helm lint --strict chart
         {BINARY} generate kubernetes --regions eu,us --domain a2.test | kubectl apply --dry-run=server -f -
-        helm template a2 chart --set domain=a2.test,backups.to=s3://b/p,tls.enabled=false,loadBalancerAnnotations.a=b |
+        helm template a2 chart --set domain=a2.test,backups.to=s3://b/p,backups.unencrypted=true,tls.enabled=false,loadBalancerAnnotations.a=b |
             kubectl apply --dry-run=server -f -""")
-    for wrong in "size=0", "sizes=3", "options.no-such=1", "firstNodeID=254", "storage.tierSize=3gb":
+    for wrong in "size=0", "sizes=3", "options.no-such=1", "firstNodeID=254", "storage.tierSize=3gb", "backups.to=s3://b/p":
         assert not succeeds(f"helm template a2 chart --set {wrong}"), wrong
     for size in "1024Gi", "1tb":
         sh(f"helm template a2 chart --set storage.size=4Ti,storage.tierSize={size} | grep 'TIER_SIZE.*{1 << 40}'")

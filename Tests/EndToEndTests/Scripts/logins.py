@@ -9,7 +9,7 @@ CLIENT_PORTS = "plain", "tls", "unix", "sentinel", "http", "grpc"
 
 def serve(flags=""):
     ports = {"http": free_port(), "sentinel": free_port()}
-    node = frames.serve(f"""--requirepass pass --login-timeout 3600 --unixsocket socket --http 127.0.0.1:{ports["http"]}
+    node = frames.serve(f"""--requirepass pass --login-timeout 3600 --unixsocket socket --http-tls no --http 127.0.0.1:{ports["http"]}
         --sentinel-port {ports["sentinel"]} --sentinel-password pass --peer-secret-file {write("secret", os.urandom(32).hex())} {flags}""")
     node.ports = dict(ports, plain=node.port, tls=node.tls_port, handshake=node.tls_port, peer=node.peer_port)
     assert node.call("AUTH pass") == b"OK"

@@ -8,7 +8,7 @@ PAGES = pathlib.Path(__file__).resolve().parents[3] / "man"
 
 def serving(flags="", number=1):
     port = free_port()
-    node = Node(f"--http 127.0.0.1:{port} {flags}", number)
+    node = Node(f"--http 127.0.0.1:{port} --http-tls no {flags}", number)
     node.http_port, node.wire = port, http.client.HTTPConnection("127.0.0.1", port, timeout=40)
     return node
 
@@ -65,6 +65,20 @@ def monitoring_only():
         for path in "/", "/v1/status", "/get/k", "/api/kv/k", "/metrics?_token=x":
             assert ask(node, path, Authorization="Bearer " + token)[0] == 404, path
         assert ask(node, "/", ["PING"], Authorization="Bearer " + token)[0] == 404
+
+
+def explicit_plain_text():
+    line = "serve --check-config --port 0 --tls-port 1 --tls-cert-file certificates/localhost.crt --tls-key-file certificates/localhost.key"
+    generated = write("generated.json", a2("serve --generate-config --format json").stdout)
+    for name, choices in ("grpc", ["tls yes", "tls no"]), ("http", ["tls yes", "tls no", "commands no"]):
+        for flags in "", "--http-commands yes", f"--config {generated}":
+            refused = a2(f"{line} --{name} 0.0.0.0:2 {flags}")
+            assert refused.returncode != 0 and f"set {name}-tls to yes, or to no" in refused.stderr, refused
+        for choice in choices:
+            assert a2(f"{line} --{name} 0.0.0.0:2 --{name}-{choice}").returncode == 0, choice
+    assert a2("generate helm -o chart").returncode == 0
+    # The nightly step for Kubernetes lets Helm run this check.
+    assert "(not .Values.backups.publicKey) (not .Values.backups.unencrypted)" in pathlib.Path("chart/templates/a2.yaml").read_text()
 
 
 def tokens():

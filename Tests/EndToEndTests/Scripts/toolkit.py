@@ -99,6 +99,19 @@ def metrics_port():
         assert response.read() and response.status == status, path
 
 
+def plain_ports():
+    """The written file keeps an explicit choice, and has no port that takes passwords in plain text without one."""
+    eu = machine("eu")
+    line, file = "a2 cluster init --region eu --no-start --force", pathlib.Path(eu.files, "a2.toml")
+    for flags in "--grpc 127.0.0.1:1", "--http-commands yes":
+        assert "-tls to yes, or to no" in eu(f"{line} {flags}", 2) and not file.exists()
+    eu(line)
+    assert "http-commands = false" in file.read_text()
+    eu(f"{line} --grpc 127.0.0.1:1 --grpc-tls no --http-tls no")
+    assert "http-commands" not in file.read_text()
+    eu("a2 serve --check-config")
+
+
 def lost_volume():
     eu, us = cluster("eu", "us")
     us("a2 console SET k v"), eu.kill(), eu(f"rm -r {eu.state}/a2-data")

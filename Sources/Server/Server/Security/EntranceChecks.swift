@@ -36,6 +36,7 @@ extension Launch {
         if settings.flag(.sentinelTLS), settings.integer(.tlsPort) == 0 {
             throw SettingsError(place: Option.sentinelTLS.name, message: "requires tls-port and a certificate")
         }
+        try settings.requireChoiceOfEncryption()
         try settings.checkTier()
         let trial = UserDirectory(.shared)
         trial.adopt(settings)

@@ -32,9 +32,10 @@ extension Settings {
         }
         if format == .json {
             let members = tables.map { table in
-                // Setting one of these, even to its default, opens the peer port.
+                // Setting one of these, even to its default, opens the peer port or allows plain text.
                 let lines = table.rows.map { row in
-                    let isUnset = [.peer, .peerPort, .advertise].contains(row.option)
+                    let isUnset =
+                        [.peer, .peerPort, .advertise].contains(row.option) || row.option.isChoiceOfEncryption
                     return "    \"\(row.name)\": \(isUnset ? "null" : row.literal(row.defaultValue))"
                 }
                 return "  \"\(table.name)\": {\n\(lines.joined(separator: ",\n"))\n  }"

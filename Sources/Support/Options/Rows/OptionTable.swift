@@ -86,7 +86,9 @@ public enum OptionTable {
             summary: "HTTP address for metrics, health probes, commands and the status page, such as 127.0.0.1:9121."),
         OptionRow(
             .httpTLS, section: "network", kind: .flag, defaultText: "no",
-            summary: "Serve HTTP over TLS, with the same certificate and settings as tls-port."),
+            summary:
+                "Serve HTTP over TLS, with the same certificate and settings as tls-port. A node that has a tls-port "
+                + "needs an explicit yes or no, unless http-commands is no."),
         OptionRow(
             .httpCommands, section: "network", kind: .flag, defaultText: "yes",
             summary:
@@ -100,7 +102,9 @@ public enum OptionTable {
             summary: "Address for gRPC clients, such as 127.0.0.1:50051."),
         OptionRow(
             .grpcTLS, section: "network", kind: .flag, defaultText: "no",
-            summary: "Serve gRPC over TLS, with the same certificate and settings as tls-port."),
+            summary:
+                "Serve gRPC over TLS, with the same certificate and settings as tls-port. A node that has a tls-port "
+                + "needs an explicit yes or no."),
         OptionRow(
             .grpcRead, section: "network", kind: .choice(["local", "nearest", "consistent"]), defaultText: "local",
             summary: "Read mode of atlas.AtlasDB/Get without consistent_read. See A2.READ."),

@@ -46,6 +46,9 @@ struct NodeSetup {
         set(.port, .integer(0))
         fill(.bind, .list(["*", "-::*"]))
         openMetricsPort()
+        // An address alone is no choice to send passwords in plain text.
+        if settings.source(of: .httpTLS) == .standard { fill(.httpCommands, .flag(false)) }
+        do { try settings.requireChoiceOfEncryption() } catch { throw UsageError(error.description) }
         fill(.dataDir, .text(stateDirectory + "/a2-data"))
         for row in OptionTable.rows where row.kind == .path && !settings.text(row.option).isEmpty {
             set(row.option, .text(Self.absolute(settings.text(row.option))))
@@ -216,8 +219,10 @@ struct NodeSetup {
     private func configuration(localHost: String) -> String {
         var text = "# Written by a2 cluster. See a2.toml(5) for all options.\n"
         for section in OptionTable.sections {
-            let rows = OptionTable.rows.filter {
-                $0.section == section && !$0.isCommandLineOnly && !$0.isSecret && settings[$0.option] != $0.defaultValue
+            let rows = OptionTable.rows.filter { row in
+                let isChosen = row.option.isChoiceOfEncryption && settings.source(of: row.option) != .standard
+                return row.section == section && !row.isCommandLineOnly && !row.isSecret
+                    && (isChosen || settings[row.option] != row.defaultValue)
             }
             if rows.isEmpty { continue }
             text += "\n[\(section)]\n" + rows.map { "\($0.name) = \($0.literal(settings[$0.option]))\n" }.joined()

@@ -76,7 +76,10 @@ public enum HelmChart {
         Value(
             "backups.keepSeconds", Option.backupKeepSeconds.row.defaultText, integer(1...Int(Int32.max)),
             meaning: Option.backupKeepSeconds.row.summary),
-        Value("backups.publicKey", empty, text("|[0-9a-f]{128}"), meaning: Option.backupPublicKey.row.summary),
+        Value(
+            "backups.publicKey", empty, text("|[0-9a-f]{128}"),
+            meaning: "Encrypts the backups, as a2 backup key prints it."),
+        Value("backups.unencrypted", "false", type("boolean"), meaning: "Allows backups without a publicKey."),
         Value(
             "backups.secretName", "a2-backups", text(".+"), meaning: "A secret with the AWS variables of a2-backup(1)."),
         Value(
@@ -100,7 +103,9 @@ public enum HelmChart {
 
     /// Without the options that the chart sets itself.
     private static var optionsSchema: JSONValue {
-        let own: [Option] = [.threads, .maxmemory, .tierDir, .tierSize, .copies, .httpCommands, .peerAdmission]
+        let own: [Option] = [
+            .threads, .maxmemory, .tierDir, .tierSize, .copies, .httpCommands, .peerAdmission, .backupTo,
+        ]
         let rows = OptionTable.rows.filter { !$0.isOfOneNode && !$0.isSecret && !own.contains($0.option) }
         return type("object").adding(["propertyNames": ["enum": .list(rows.map { .text($0.name) })]])
     }
@@ -115,6 +120,9 @@ public enum HelmChart {
     /// Checks what the schema cannot, and defines `$tierBytes`. A size with an unknown unit counts as 0.
     private static let preamble = """
         {{- if gt (add .Values.firstNodeID .Values.size) 256 }}{{ fail "node ids end at 255" }}{{ end }}
+        {{- if and .Values.backups.to (not .Values.backups.publicKey) (not .Values.backups.unencrypted) }}
+        {{- fail "backups.to needs backups.publicKey, which a2 backup key prints, or backups.unencrypted=true" }}
+        {{- end }}
         {{- define "a2.bytes" }}
         {{- $units := dict "" 1 "b" 1 "k" 1e3 "m" 1e6 "g" 1e9 "t" 1e12 }}
         {{- $units = merge $units (dict "kb" 1024 "mb" 1048576 "gb" 1073741824 "tb" 1099511627776) }}

@@ -1,0 +1,25 @@
+/// A node with TLS takes passwords in plain text on its HTTP and gRPC ports only if the operator has chosen that.
+
+extension Option {
+    /// Whether the default value counts as a choice when it is given. Generated files must neither drop nor invent it.
+    public var isChoiceOfEncryption: Bool { self == .httpTLS || self == .grpcTLS }
+}
+
+extension Settings {
+    public func requireChoiceOfEncryption() throws(SettingsError) {
+        guard integer(.tlsPort) != 0 else { return }
+        func isUndecided(_ address: Option, _ encryption: Option) -> Bool {
+            !text(address).isEmpty && source(of: encryption) == .standard
+        }
+        func refusal(_ address: Option, _ encryption: Option, or alternative: String = "") -> SettingsError {
+            SettingsError(
+                place: address.name,
+                message: "would accept passwords in plain text, although this node has TLS: set \(encryption.name) to "
+                    + "yes, or to no to allow that\(alternative)")
+        }
+        if isUndecided(.grpc, .grpcTLS) { throw refusal(.grpc, .grpcTLS) }
+        if isUndecided(.http, .httpTLS), flag(.httpCommands) {
+            throw refusal(.http, .httpTLS, or: "; or set http-commands to no for metrics and probes only")
+        }
+    }
+}
