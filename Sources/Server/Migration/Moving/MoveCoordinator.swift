@@ -78,9 +78,10 @@ final class MoveCoordinator {
                 visit.storedSource.setClosed(true, order.databases)
                 move = nil
             }
-            keyspaces.adopt(former)
-            return host.notice(
+            host.notice(
                 "the move from \(order.address) is cancelled, and its copy here rejects writes until REPLICAOF NO ONE")
+            stopFollower()
+            return keyspaces.restore(former)
         }
         let obstacle = try record.votes().obstacle
         if follower?.run.isCancelled == true { stopFollower() }

@@ -3,6 +3,7 @@
 import A2Base
 import A2Commands
 import A2NodeState
+import A2OS
 import A2Strong
 
 final class MoveKeyspaces {
@@ -14,6 +15,9 @@ final class MoveKeyspaces {
     private let databases: DatabaseMap
     private let record: MoveRecord
     private var replies = Replies()
+
+    private static let restorationMillisecondsMax: Int64 = 120_000
+    private static let retryMilliseconds = 500
 
     init(_ host: MigrationHost, databases: DatabaseMap, record: MoveRecord) {
         self.host = host
@@ -65,8 +69,28 @@ final class MoveKeyspaces {
     /// Nil once all these have their keys.
     func obstacle(to wanted: [KeyspaceDefinition]) throws -> String? {
         try check()
+        return missing(of: wanted).first.map { "keyspace \($0.name) has not adopted its keys in time" }
+    }
+
+    private func missing(of wanted: [KeyspaceDefinition]) -> [KeyspaceDefinition] {
         let open = entries.filter(\.holdsKeys).compactMap(\.definition)
-        let late = wanted.first { definition in !open.contains { $0.covers(definition) } }
-        return late.map { "keyspace \($0.name) has not adopted its keys in time" }
+        return wanted.filter { definition in !open.contains { $0.covers(definition) } }
+    }
+
+    /// After a cancellation. On spread data the first attempts fail, because this node is giving partitions back.
+    func restore(_ former: [KeyspaceDefinition]) {
+        if former.isEmpty { return }
+        let end = SystemClock.monotonicMilliseconds + Self.restorationMillisecondsMax
+        adopt(former)
+        repeat {
+            MigrationHost.sleep(milliseconds: Self.retryMilliseconds)
+            if missing(of: former).isEmpty { return }
+            if (try? check()) == nil { adopt(missing(of: former)) }
+        } while SystemClock.monotonicMilliseconds < end && host.node.cluster.source.report.order == nil
+        for definition in missing(of: former) {
+            host.warn(
+                "keyspace \(definition.name) has not returned after the cancelled move, so the keys of "
+                    + "\(definition.declaration) are not strong: check A2.KEYSPACE LIST, and use A2.KEYSPACE ADOPT")
+        }
     }
 }
