@@ -43,6 +43,10 @@ extension Conflict {
             "Increments add up where a sum has 18 decimals", before: ["ZADD k 0.01 x"],
             ["1 ZINCRBY k 0.05 x", "2 ZINCRBY k 0.05 x"], shows: ["ZRANGEBYSCORE k 0.1099 0.1101": "x"]),
         Conflict(
+            "Increments add up where both sums are about zero", before: ["ZADD k 0.3 x"],
+            ["1 ZINCRBY k -0.1 x", "1 ZINCRBY k -0.2 x", "2 ZINCRBY k -0.1 x", "2 ZINCRBY k -0.2 x"],
+            shows: ["ZRANGEBYSCORE k -0.3001 -0.2999": "x"]),
+        Conflict(
             "Z5: ZREM ‖ ZINCRBY", before: ["ZADD k 4.1 x"], ["1 ZREM k x", "2 ZINCRBY k 2 x"],
             shows: ["ZSCORE k x": "2"]),
     ]

@@ -116,7 +116,7 @@ struct IntendedDifference: Sendable {
             reason: "A small hash keeps the order in which its fields arrived at the node."),
         IntendedDifference(
             commands: "ZINCRBY on a node with peers",
-            difference: "A sum between 1e-6 and 0.1 is rounded to 17 decimals.",
+            difference: "A sum below 0.1 is rounded to 17 decimals, unless it and the increment are below 1e-6.",
             reason: "Concurrent increments add up exactly at that precision."),
         IntendedDifference(
             commands: "SWAPDB", difference: "Refused.", reason: "Other nodes write to both databases meanwhile."),

@@ -84,7 +84,7 @@ extension CollectionHandle {
         var text: [UInt8] = []
         spell(sum) { text = $0.array }
         // Increments have 17 decimals. A sum with more would replicate as a new score and overwrite a concurrent one.
-        guard mayRound(sum), let rounded = text.withView({ Amount(rounding: $0) })?.text else {
+        guard mayRound(sum, after: amount), let rounded = text.withView({ Amount(rounding: $0) })?.text else {
             member.draftIncrementFloat(to: text)
             return sum
         }
@@ -95,11 +95,12 @@ extension CollectionHandle {
         return score
     }
 
-    /// Whether a sum may be rounded to the decimals of an `Amount`, so that it can replicate as an increment.
-    private func mayRound(_ sum: Double) -> Bool { key.mayHaveConcurrentWrites && Self.roundedScores ~= sum.magnitude }
-
-    /// Larger doubles need no more than 17 decimals. Smaller ones would keep fewer than twelve digits.
-    private static let roundedScores = 1e-6..<0.1
+    /// Whether a sum may be rounded to the decimals of an `Amount`, so that it can replicate as an increment. Larger doubles
+    /// need no more than 17 decimals. A tiny score would keep fewer than twelve digits, but a tiny sum after a larger
+    /// increment is only the residue of a cancellation.
+    private func mayRound(_ sum: Double, after amount: Double) -> Bool {
+        key.mayHaveConcurrentWrites && sum.magnitude < 0.1 && max(sum.magnitude, amount.magnitude) >= 1e-6
+    }
 
     /// Whether the value is an integer in the range that a double represents exactly.
     private static func isExact(_ value: Double) -> Bool {

@@ -27,7 +27,7 @@ let sortedSetCommands: [Command] = [
         since: "1.2.0", group: "sorted-set",
         complexity: "O(log N) for a sorted set of N members.",
         conflict:
-            "increments add up to 17 decimal places, also on top of a concurrent ZADD; a sum below 1e-6 or above 9e18 may merge like a ZADD",
+            "increments add up to 17 decimal places, also on top of a concurrent ZADD; an increment and a sum that are both below 1e-6, or a sum above 9e18, may merge like a ZADD",
         handler: increment),
     Command(
         name: "ZREM", arity: -3, flags: [.write, .fast], keys: [.one("RW DELETE")],
