@@ -24,7 +24,7 @@ private final class TestedVoter {
     let node = ConsensusNode(node: 1, region: "", isDurable: true, random: SeededRandom(seed: 1))
     let disk = MemoryDisk()
     let configuration: Configuration
-    private let store: StrongStore<MemoryDisk>
+    private let store: StrongStore
     private(set) var closedLinkCount = 0
 
     init() throws {

@@ -11,12 +11,11 @@ import Testing
     private let keyspace = KeyspaceID(rawValue: 0xAB)
     private let ballot = Ballot(counter: 3, voter: VoterID(rawValue: 1))
 
-    private func perform<D: Disk>(_ operations: [DiskOperation], _ store: StrongStore<D>) throws -> [DiskOutcome] {
+    private func perform(_ operations: [DiskOperation], _ store: StrongStore) throws -> [DiskOutcome] {
         try store.perform(operations.map { DiskRequest(keyspace, $0) }, unixMilliseconds: 0).map(\.outcome)
     }
 
-    private func open<D: Disk>(_ store: StrongStore<D>, as id: UInt64) throws -> (voter: StoredVoter, hasWarning: Bool)
-    {
+    private func open(_ store: StrongStore, as id: UInt64) throws -> (voter: StoredVoter, hasWarning: Bool) {
         let outcomes = try perform([.open(newVoter: VoterID(rawValue: id), label: [7])], store)
         guard case .opened(let voter) = outcomes.last else { throw TestSupportError("\(outcomes)") }
         return (voter, outcomes.count > 1)
@@ -25,7 +24,7 @@ import Testing
     private func payload(_ index: Int) -> [UInt8] { [UInt8](repeating: UInt8(index), count: 500) }
 
     /// Entries 1 to 40 in several segments, of which 30 are committed, and a snapshot that begins after entry 20.
-    private func fill<D: Disk>(_ directory: String, on disk: D) throws {
+    private func fill(_ directory: String, on disk: any Disk) throws {
         let store = StrongStore(in: directory, on: disk, segmentBytes: 4096)
         _ = try open(store, as: 1)
         let voters = VoterSet(zones: [[Voter(id: ballot.voter, node: 1, region: "")]], zoneFailures: 0)
@@ -45,7 +44,7 @@ import Testing
         try store.close()
     }
 
-    private func checkContents<D: Disk>(_ directory: String, on disk: D) throws {
+    private func checkContents(_ directory: String, on disk: any Disk) throws {
         #expect(try StrongFolder.list(in: directory, on: disk) == [keyspace])
         let folder = try StrongFolder(keyspace, in: directory, on: disk)
         #expect(folder.label == [7] && folder.commit == 30 && folder.lastIndex == 40 && folder.promised == ballot)
@@ -58,7 +57,7 @@ import Testing
         #expect(chunks == [[1], [], [2, 3]] && payloads == (21...30).map(payload))
     }
 
-    private func roundTrip<D: Disk>(_ directory: String, on disk: D) throws {
+    private func roundTrip(_ directory: String, on disk: any Disk) throws {
         try fill(directory, on: disk)
         try checkContents(directory, on: disk)
         let store = StrongStore(in: directory, on: disk)
@@ -71,7 +70,7 @@ import Testing
     @Test("Older snapshots and their log are kept as the options say, also across restarts") func history() throws {
         let disk = MemoryDisk()
         let voters = VoterSet(zones: [[Voter(id: ballot.voter, node: 1, region: "")]], zoneFailures: 0)
-        func start() throws -> StrongStore<MemoryDisk> {
+        func start() throws -> StrongStore {
             let store = StrongStore(in: "/", on: disk, segmentBytes: 4096)
             try store.maintain(SnapshotRetention(count: 2, reachUnixMilliseconds: 0))
             _ = try open(store, as: 1)

@@ -14,14 +14,14 @@ extension ByteView {
 struct FailureTests {
     static let owner = StoredLife.owner
 
-    static func append(_ text: StaticString, times: Int = 1, to writer: inout LogWriter<SimDisk>) throws {
+    static func append(_ text: StaticString, times: Int = 1, to writer: inout LogWriter) throws {
         var content = ByteBuffer()
         LogEntry.appendHead(kind: 1, length: text.utf8CodeUnitCount, into: &content)
         content.append(text)
         for _ in 0..<times { try writer.append(content.view, entryCount: 1, unixMilliseconds: 0) }
     }
 
-    static func open(_ directory: borrowing DataDirectory<SimDisk>) throws -> LogWriter<SimDisk> {
+    static func open(_ directory: borrowing DataDirectory) throws -> LogWriter {
         let log = try LogRecovery.open(directory, from: 0, durable: 0, owner: owner)
         return try LogWriter.open(continuing: log, in: directory, owner: owner, segmentBytes: 4096)
     }

@@ -24,8 +24,8 @@ private func frame(_ tick: UInt64, _ replica: Replica, records: Int = 20, isLarg
 
 /// A log that is being written, and what of it is a peer's.
 private final class Writing {
-    let directory: DataDirectory<SystemDisk>
-    var writer: LogWriter<SystemDisk>
+    let directory: DataDirectory
+    var writer: LogWriter
     var expected: [UInt8] = []
     private var batch = ByteBuffer()
     private var count = 0
@@ -76,7 +76,7 @@ private final class Writing {
 }
 
 private func read(
-    _ reader: LogFrameReader<SystemDisk>, upTo end: UInt64, bytesWanted: Int = 300
+    _ reader: LogFrameReader, upTo end: UInt64, bytesWanted: Int = 300
 ) throws(LogReadFailure) -> [UInt8] {
     var all: [UInt8] = []
     while reader.position < end {

@@ -48,7 +48,7 @@ struct StoredLife {
     /// Runs until something ends it; throws `Broken` when a promise was, and whatever error storage had otherwise.
     mutating func run(steps: Int) throws {
         let directory = try DataDirectory(Self.path, on: disk, for: .serving(processIdentifier: 1))
-        var identity: IdentityFile<SimDisk>
+        var identity: IdentityFile
         if directory.isNew {
             if model.leaseKept > 0 { throw Broken("the identity is gone") }
             identity = try IdentityFile(creating: Identity(owner: Self.owner, clusterName: "c"), in: directory)
@@ -108,8 +108,8 @@ struct StoredLife {
     }
 
     private mutating func step(
-        _ directory: borrowing DataDirectory<SimDisk>, identity: inout IdentityFile<SimDisk>,
-        manifest: inout Manifest, writer: inout LogWriter<SimDisk>
+        _ directory: borrowing DataDirectory, identity: inout IdentityFile,
+        manifest: inout Manifest, writer: inout LogWriter
     ) throws {
         switch random.below(20) {
         case 0..<12: try append(&writer)
@@ -133,7 +133,7 @@ struct StoredLife {
         }
     }
 
-    mutating func append(_ writer: inout LogWriter<SimDisk>) throws {
+    mutating func append(_ writer: inout LogWriter) throws {
         var content = ByteBuffer()
         let count = 1 + random.below(3)
         for _ in 0..<count {
@@ -155,7 +155,7 @@ struct StoredLife {
     }
 
     private mutating func snapshot(
-        _ directory: borrowing DataDirectory<SimDisk>, _ manifest: inout Manifest, _ writer: inout LogWriter<SimDisk>
+        _ directory: borrowing DataDirectory, _ manifest: inout Manifest, _ writer: inout LogWriter
     ) throws {
         let number = manifest.nextNumber
         let start = writer.endPosition

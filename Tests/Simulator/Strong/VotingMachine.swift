@@ -15,7 +15,7 @@ public final class VotingMachine {
     private(set) var life = 0
 
     private unowned let world: VotingWorld
-    private var store: StrongStore<SimDisk>?
+    private var store: StrongStore?
     private var diskRequests: [DiskRequest] = []
     private var isDiskBusy = false
     private var hungUntilMicroseconds: Int64 = 0

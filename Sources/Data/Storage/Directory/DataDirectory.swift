@@ -12,7 +12,7 @@
 /// it.
 import A2Base
 
-public struct DataDirectory<D: Disk>: ~Copyable {
+public struct DataDirectory: ~Copyable {
     public enum Use: Sendable {
         /// Exclusive: creates missing files and removes those left by a crash.
         case serving(processIdentifier: Int)
@@ -22,7 +22,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         case watching
     }
 
-    public let disk: D
+    public let disk: any Disk
     public let path: String
     /// The directory has no identity yet.
     public let isNew: Bool
@@ -34,7 +34,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
     var manifestPath: String { FileNames.join(path, FileNames.manifest) }
 
     /// A new directory may already contain `logFileName`, because the process opens its log first.
-    public init(_ path: String, on disk: D, for use: Use, logFileName: String? = nil) throws(StorageError) {
+    public init(_ path: String, on disk: any Disk, for use: Use, logFileName: String? = nil) throws(StorageError) {
         var isNew = false
         var lock: DiskFile?
         switch use {
@@ -64,7 +64,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
     }
 
     /// A folder within a data directory that has a log and snapshots of its own. It is neither checked nor locked.
-    init(folder path: String, on disk: D) {
+    init(folder path: String, on disk: any Disk) {
         self.disk = disk
         self.path = path
         isNew = false
@@ -73,7 +73,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
 
     deinit { if let lock { disk.close(lock) } }
 
-    private static func makeDirectory(_ path: String, on disk: D) throws(StorageError) {
+    private static func makeDirectory(_ path: String, on disk: any Disk) throws(StorageError) {
         do throws(StorageError) {
             try disk.makeDirectory(path, permissions: FileNames.directoryPermissions)
         } catch {
@@ -90,7 +90,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
 
     /// Whether the directory has an identity. Rejects one that holds another program's files.
     private static func checkContents(
-        _ path: String, on disk: D, mayBeNew: Bool, logFileName: String? = nil
+        _ path: String, on disk: any Disk, mayBeNew: Bool, logFileName: String? = nil
     ) throws(StorageError) -> Bool {
         let names = try disk.list(path)
         if names.contains(FileNames.identity) { return true }
@@ -123,7 +123,9 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         return false
     }
 
-    private static func hold(_ path: String, on disk: D, _ processIdentifier: Int) throws(StorageError) -> DiskFile {
+    private static func hold(_ path: String, on disk: any Disk, _ processIdentifier: Int) throws(StorageError)
+        -> DiskFile
+    {
         let lockPath = FileNames.join(path, FileNames.lock)
         let file = try disk.open(lockPath, for: .writingOrCreating, permissions: FileNames.filePermissions)
         do throws(StorageError) {
@@ -141,7 +143,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         return file
     }
 
-    private static func share(_ path: String, on disk: D) throws(StorageError) -> DiskFile {
+    private static func share(_ path: String, on disk: any Disk) throws(StorageError) -> DiskFile {
         let lockPath = FileNames.join(path, FileNames.lock)
         let file = try disk.open(lockPath, for: .reading, permissions: 0)
         do throws(StorageError) {
@@ -155,7 +157,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         return file
     }
 
-    private static func holder(_ file: DiskFile, on disk: D, path: String) throws(StorageError) -> Int? {
+    private static func holder(_ file: DiskFile, on disk: any Disk, path: String) throws(StorageError) -> Int? {
         var text = ByteBuffer(capacity: 32)
         try disk.readAll(file, at: 0, count: 24, into: &text, path: path)
         guard let end = text.view.firstIndex(of: UInt8(ascii: "\n")) else { return nil }
@@ -169,7 +171,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
             advice: ["stop that process, or use another --data-dir"])
     }
 
-    private static func completeLayout(_ path: String, on disk: D, isNew: Bool) throws(StorageError) {
+    private static func completeLayout(_ path: String, on disk: any Disk, isNew: Bool) throws(StorageError) {
         let names = try disk.list(path)
         for name in [FileNames.log, FileNames.snapshot] where !names.contains(name) {
             if !isNew {

@@ -1,5 +1,6 @@
 /// The file system interface of Storage. The server uses `SystemDisk`; the simulator uses a disk that tears, loses and
-/// reorders unsynced writes. The code above it is the same, specialised for each.
+/// reorders unsynced writes. The code above it holds `any Disk` and is compiled once: a dynamic call costs nothing
+/// beside a system call.
 ///
 /// Names are durable only after `syncDirectory`, contents only after `sync`. A failure of either is final: after a
 /// failed sync the kernel marks the pages clean, so a retry would falsely report success.

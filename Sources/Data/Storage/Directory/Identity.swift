@@ -63,8 +63,8 @@ public struct Identity: Equatable, Sendable {
     }
 }
 
-public struct IdentityFile<D: Disk>: ~Copyable {
-    private let disk: D
+public struct IdentityFile: ~Copyable {
+    private let disk: any Disk
     private let path: String
     private let directory: String
     private var file: DiskFile
@@ -76,20 +76,20 @@ public struct IdentityFile<D: Disk>: ~Copyable {
     public private(set) var identity: Identity
 
     /// Gives a new directory its identity, which completes it.
-    public init(creating identity: Identity, in directory: borrowing DataDirectory<D>) throws(StorageError) {
+    public init(creating identity: Identity, in directory: borrowing DataDirectory) throws(StorageError) {
         let capacity = IdentityFormat.capacity(for: identity)
         try IdentityFormat.replace(
             directory.identityPath, in: directory.path, identity, sequence: 1, capacity: capacity, on: directory.disk)
         try self.init(directory, identity, sequence: 1, capacity: capacity)
     }
 
-    public init(opening directory: borrowing DataDirectory<D>) throws(StorageError) {
+    public init(opening directory: borrowing DataDirectory) throws(StorageError) {
         let read = try IdentityFormat.read(directory.identityPath, on: directory.disk)
         try self.init(directory, read.identity, sequence: read.sequence, capacity: read.capacity)
     }
 
     private init(
-        _ directory: borrowing DataDirectory<D>, _ identity: Identity, sequence: UInt64, capacity: Int
+        _ directory: borrowing DataDirectory, _ identity: Identity, sequence: UInt64, capacity: Int
     ) throws(StorageError) {
         file = try directory.disk.open(
             directory.identityPath, for: .writing, permissions: FileNames.filePermissions)
@@ -169,7 +169,7 @@ public struct IdentityFile<D: Disk>: ~Copyable {
     }
 
     /// Reads the identity of `directory`, without opening it for writing.
-    public static func read(from directory: borrowing DataDirectory<D>, upTo level: FormatLevel = .newest)
+    public static func read(from directory: borrowing DataDirectory, upTo level: FormatLevel = .newest)
         throws(StorageError) -> Identity
     {
         try IdentityFormat.read(directory.identityPath, on: directory.disk, upTo: level).identity
@@ -201,8 +201,8 @@ enum IdentityFormat {
         out.patch(littleEndian: checksum(out.view.dropFirst(start)), at: start + 12)
     }
 
-    static func replace<D: Disk>(
-        _ path: String, in directory: String, _ identity: Identity, sequence: UInt64, capacity: Int, on disk: D
+    static func replace(
+        _ path: String, in directory: String, _ identity: Identity, sequence: UInt64, capacity: Int, on disk: any Disk
     ) throws(StorageError) {
         var out = ByteBuffer(capacity: headerBytes + 2 * capacity)
         Preamble.append(magic, version: version, at: identity.formatLevel, to: &out)
@@ -217,8 +217,8 @@ enum IdentityFormat {
         try disk.replace(path, in: directory, with: out.view)
     }
 
-    static func read<D: Disk>(
-        _ path: String, on disk: D, upTo level: FormatLevel = .newest
+    static func read(
+        _ path: String, on disk: any Disk, upTo level: FormatLevel = .newest
     ) throws(StorageError) -> (identity: Identity, sequence: UInt64, capacity: Int) {
         let contents: FileContents
         do throws(StorageError) {

@@ -153,7 +153,7 @@ public struct Manifest: Equatable, Sendable {
         return manifest
     }
 
-    public static func read<D: Disk>(from directory: borrowing DataDirectory<D>) throws(StorageError) -> Manifest {
+    public static func read(from directory: borrowing DataDirectory) throws(StorageError) -> Manifest {
         let contents: FileContents
         do throws(StorageError) {
             contents = try directory.disk.contents(of: directory.manifestPath)
@@ -165,11 +165,11 @@ public struct Manifest: Equatable, Sendable {
     }
 
     /// Replaces the manifest on disk, durably.
-    public func write<D: Disk>(to directory: borrowing DataDirectory<D>) throws(StorageError) {
+    public func write(to directory: borrowing DataDirectory) throws(StorageError) {
         try write(directory.manifestPath, in: directory.path, on: directory.disk)
     }
 
-    func write<D: Disk>(_ path: String, in directory: String, on disk: D) throws(StorageError) {
+    func write(_ path: String, in directory: String, on disk: any Disk) throws(StorageError) {
         try encode().withView { (bytes) throws(StorageError) in
             try disk.replace(path, in: directory, with: bytes)
         }

@@ -33,7 +33,7 @@ public struct LogArchive {
     /// Read before the segments were opened. Anything unreadable below it is corruption.
     private let durablePosition: UInt64
 
-    public init<D: Disk>(_ path: String, on disk: D) throws(StorageError) {
+    public init(_ path: String, on disk: any Disk) throws(StorageError) {
         let directory = try DataDirectory(path, on: disk, for: .watching)
         let manifest = try Manifest.read(from: directory)
         self.path = path
@@ -60,7 +60,7 @@ public struct LogArchive {
     }
 
     /// Opens segments from the newest back to the first missing one; older ones are unusable.
-    private mutating func openSegments<D: Disk>(_ directory: borrowing DataDirectory<D>) throws(StorageError) {
+    private mutating func openSegments(_ directory: borrowing DataDirectory) throws(StorageError) {
         guard let newest = try LogFiles.numbers(in: directory).last else { return }
         for number in (1...newest).reversed() {
             do throws(StorageError) {

@@ -28,8 +28,8 @@ public enum LogReadFailure: Error, Equatable, CustomStringConvertible {
     }
 }
 
-public final class LogFrameReader<D: Disk> {
-    private var tail: LogTail<D>
+public final class LogFrameReader {
+    private var tail: LogTail
     /// Where the next batch begins.
     public private(set) var position: UInt64
 
@@ -41,7 +41,7 @@ public final class LogFrameReader<D: Disk> {
     /// A batch must begin at `position`. `entryBytesMax` is the size limit of a backlog entry. Of a larger entry only a
     /// prefix is held in memory, unless the peer needs it.
     public init(
-        _ directory: borrowing DataDirectory<D>, from position: UInt64, entryBytesMax: Int
+        _ directory: borrowing DataDirectory, from position: UInt64, entryBytesMax: Int
     ) throws(LogReadFailure) {
         do throws(StorageError) {
             tail = try LogTail(
@@ -58,7 +58,7 @@ public final class LogFrameReader<D: Disk> {
     ) throws(LogReadFailure) {
         let start = position
         while position < end, frames.count < bytesWanted, position - start < Self.logBytesMax {
-            let next: LogTail<D>.Next
+            let next: LogTail.Next
             do throws(StorageError) { next = try tail.next() } catch { throw .storage(error) }
             guard case .batch(let batch) = next else { throw .ended(at: position, wanted: end) }
             guard batch.position == position else { throw .gap(expected: position, found: batch.position) }

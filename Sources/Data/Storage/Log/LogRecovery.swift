@@ -10,8 +10,8 @@ public enum LogRecovery {
     /// Opens, verifies and assembles the segments from `position` on. `durable` is the position that the identity and
     /// the manifest record as durable. With `repairing`, corruption truncates the log there, and the affected files are
     /// kept under names ending in `.damaged`.
-    public static func open<D: Disk>(
-        _ directory: borrowing DataDirectory<D>, from position: UInt64, durable: UInt64, owner: LogOwner?,
+    public static func open(
+        _ directory: borrowing DataDirectory, from position: UInt64, durable: UInt64, owner: LogOwner?,
         repairing: Bool = false, faults: StorageFaults = []
     ) throws(StorageError) -> RecoveredLog {
         let files = try LogFiles(directory, from: position)
@@ -37,8 +37,8 @@ public struct LogFiles: Sendable {
     fileprivate let syncedPosition: UInt64
 
     /// `mayChange`: a process may be writing the last segment, which is then copied instead of mapped.
-    public init<D: Disk>(
-        _ directory: borrowing DataDirectory<D>, from position: UInt64, mayChange: Bool = false
+    public init(
+        _ directory: borrowing DataDirectory, from position: UInt64, mayChange: Bool = false
     ) throws(StorageError) {
         from = position
         // Before the segments, so that a running writer cannot move the mark beyond what is read of them.
@@ -82,14 +82,14 @@ public struct LogFiles: Sendable {
     }
 
     /// The numbers of all existing segments, ascending.
-    public static func numbers<D: Disk>(in directory: borrowing DataDirectory<D>) throws(StorageError) -> [UInt64] {
+    public static func numbers(in directory: borrowing DataDirectory) throws(StorageError) -> [UInt64] {
         try directory.disk.list(directory.logPath)
             .compactMap { FileNames.number(of: $0, suffix: FileNames.segmentSuffix) }.sorted()
     }
 
     /// Assembles the segments. `scans` are their scan results, in the same order.
-    public func assemble<D: Disk>(
-        _ scans: [LogSegmentScan], in directory: borrowing DataDirectory<D>, durable: UInt64, owner: LogOwner?,
+    public func assemble(
+        _ scans: [LogSegmentScan], in directory: borrowing DataDirectory, durable: UInt64, owner: LogOwner?,
         repairing: Bool = false, _ faults: StorageFaults = []
     ) throws(StorageError) -> RecoveredLog {
         precondition(scans.count == segments.count, "\(scans.count) scans of \(segments.count) segments")
@@ -225,8 +225,8 @@ private struct LogJoining {
 
     /// Sets the corrupt part aside. Wholly unusable files are renamed. A partly valid one is copied, and its remainder
     /// is cleared when writing begins. After a crash at any point, recovery finds the same corruption.
-    mutating func drop<D: Disk>(
-        because problem: StorageError, _ numbers: [UInt64], in directory: borrowing DataDirectory<D>
+    mutating func drop(
+        because problem: StorageError, _ numbers: [UInt64], in directory: borrowing DataDirectory
     ) throws(StorageError) -> LogRepair {
         let disk = directory.disk
         var saved: [String] = []

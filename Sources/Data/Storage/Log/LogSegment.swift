@@ -11,7 +11,7 @@ public struct LogSegment: Sendable {
 
     /// Opens segment `number` in `directory` and verifies its header. One that `mayChange` is copied, because its
     /// writer truncates the file at the end, and a mapping would then fault.
-    static func open<D: Disk>(_ number: UInt64, in directory: String, on disk: D, mayChange: Bool = false)
+    static func open(_ number: UInt64, in directory: String, on disk: any Disk, mayChange: Bool = false)
         throws(StorageError) -> LogSegment
     {
         let path = FileNames.join(directory, FileNames.segment(number))

@@ -1,7 +1,7 @@
 /// Follows a log that a node is writing, returning each batch once it is complete on disk. Takes no lock.
 import A2Base
 
-public struct LogTail<D: Disk>: ~Copyable {
+public struct LogTail: ~Copyable {
     public enum Next {
         /// The batch's content is valid until the next call.
         case batch(LogBatch)
@@ -9,7 +9,7 @@ public struct LogTail<D: Disk>: ~Copyable {
         case nothing
     }
 
-    private let disk: D
+    private let disk: any Disk
     private let directory: String
     /// Batches that end at or before this position are skipped.
     private let from: UInt64
@@ -26,7 +26,7 @@ public struct LogTail<D: Disk>: ~Copyable {
 
     /// Starts with the first batch that extends beyond `position`, or with the oldest one.
     public init(
-        _ directory: borrowing DataDirectory<D>, from position: UInt64 = 0, contentBytesMax: Int = .max
+        _ directory: borrowing DataDirectory, from position: UInt64 = 0, contentBytesMax: Int = .max
     ) throws(StorageError) {
         disk = directory.disk
         self.contentBytesMax = max(contentBytesMax, 1)
@@ -140,7 +140,7 @@ public struct LogTail<D: Disk>: ~Copyable {
     }
 
     private static func header(
-        _ number: UInt64, in directory: String, on disk: D
+        _ number: UInt64, in directory: String, on disk: any Disk
     ) throws(StorageError) -> LogSegmentHeader? {
         let path = FileNames.join(directory, FileNames.segment(number))
         do throws(StorageError) {

@@ -14,7 +14,7 @@ public enum NextSegment: Equatable, Sendable {
     case full(StorageError)
 }
 
-public struct LogWriter<D: Disk>: ~Copyable {
+public struct LogWriter: ~Copyable {
     public static var segmentBytesDefault: Int { 32 << 20 }
     /// Batches up to this size are assembled and written at once; larger ones piece by piece.
     private static var oneWriteBytesMax: Int { 4 << 20 }
@@ -42,7 +42,7 @@ public struct LogWriter<D: Disk>: ~Copyable {
         var length: Int
     }
 
-    let disk: D
+    let disk: any Disk
     let directory: String
     var segmentBytes: Int
     /// For an owner that syncs after every batch. The first write to allocated space makes a sync update the file
@@ -55,7 +55,7 @@ public struct LogWriter<D: Disk>: ~Copyable {
     var current: Current?
     /// The preallocated next segment.
     var spare: Spare?
-    var syncMark: SyncMark<D>?
+    var syncMark: SyncMark?
     /// Where the next batch begins.
     public private(set) var endPosition: UInt64
     /// Everything before is on disk.
@@ -65,7 +65,9 @@ public struct LogWriter<D: Disk>: ~Copyable {
     private var scratch = ByteBuffer(capacity: 64 << 10)
 
     /// Creates a writer without a current segment. Call `begin` or `resume` next.
-    init(disk: D, directory: String, owner: LogOwner, segmentBytes: Int, endPosition: UInt64, segments: [Segment]) {
+    init(
+        disk: any Disk, directory: String, owner: LogOwner, segmentBytes: Int, endPosition: UInt64, segments: [Segment]
+    ) {
         precondition(segmentBytes >= 4096, "segments of \(segmentBytes) bytes")
         self.disk = disk
         self.directory = directory

@@ -43,7 +43,7 @@ public struct RecoveredLog: Sendable {
 
     /// Copies the torn tail to a file of its own, and returns its path. After a power failure the sync mark may be
     /// outdated, and the tail may then be a damaged batch that was acknowledged.
-    public func saveTornTail(on disk: some Disk) throws(StorageError) -> String? {
+    public func saveTornTail(on disk: any Disk) throws(StorageError) -> String? {
         guard tornBytes > 0, let last = segments.last else { return nil }
         let path = try disk.unusedPath(like: "\(last.segment.path).\(last.endOffset)\(FileNames.tornSuffix)")
         let tail = last.segment.contents.view.slice(last.endOffset, tornBytes)
@@ -67,9 +67,9 @@ extension LogWriter {
     /// Data not known to be durable is rewritten: after a failed sync the kernel marks pages clean that never reached
     /// the disk, and reads of them succeed until the machine stops.
     public static func open(
-        continuing log: RecoveredLog, in directory: borrowing DataDirectory<D>, owner: LogOwner,
+        continuing log: RecoveredLog, in directory: borrowing DataDirectory, owner: LogOwner,
         segmentBytes: Int = LogWriter.segmentBytesDefault
-    ) throws(StorageError) -> LogWriter<D> {
+    ) throws(StorageError) -> LogWriter {
         let disk = directory.disk
         let path = directory.logPath
         for name in try disk.list(path) {

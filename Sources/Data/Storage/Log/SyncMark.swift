@@ -9,8 +9,8 @@
 /// the file in which it was written, which `home` identifies.
 import A2Base
 
-final class SyncMark<D: Disk> {
-    private let disk: D
+final class SyncMark {
+    private let disk: any Disk
     private let path: String
     private let file: DiskFile
     private let home: UInt64
@@ -20,11 +20,11 @@ final class SyncMark<D: Disk> {
     private static var headBytes: Int { 16 }
 
     /// 0 if there is no valid mark.
-    static func read(in directory: String, on disk: D) throws(StorageError) -> UInt64 {
+    static func read(in directory: String, on disk: any Disk) throws(StorageError) -> UInt64 {
         try read(FileNames.join(directory, FileNames.syncMark), noteBytes: 0, on: disk)?.position ?? 0
     }
 
-    static func read(_ path: String, noteBytes: Int, on disk: D) throws(StorageError) -> (
+    static func read(_ path: String, noteBytes: Int, on disk: any Disk) throws(StorageError) -> (
         position: UInt64, note: [UInt8]
     )? {
         let file: DiskFile
@@ -43,7 +43,7 @@ final class SyncMark<D: Disk> {
     }
 
     /// The caller syncs the directory.
-    init(_ path: String, on disk: D) throws(StorageError) {
+    init(_ path: String, on disk: any Disk) throws(StorageError) {
         let file = try disk.open(path, for: .writingOrCreating, permissions: FileNames.filePermissions)
         self.disk = disk
         self.path = path

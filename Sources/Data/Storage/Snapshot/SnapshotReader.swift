@@ -22,12 +22,12 @@ public struct SnapshotReader: Sendable {
         var isEnded = false
     }
 
-    public init<D: Disk>(_ path: String, on disk: D) throws(StorageError) {
+    public init(_ path: String, on disk: any Disk) throws(StorageError) {
         try self.init(disk.contents(of: path), path: path)
     }
 
-    public init<D: Disk>(
-        _ facts: SnapshotFacts, in directory: borrowing DataDirectory<D>
+    public init(
+        _ facts: SnapshotFacts, in directory: borrowing DataDirectory
     ) throws(StorageError) {
         let path = FileNames.join(directory.snapshotPath, facts.fileName)
         let contents: FileContents

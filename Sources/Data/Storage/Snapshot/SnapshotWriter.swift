@@ -107,10 +107,10 @@ public struct SnapshotEncoder: ~Copyable {
 
 /// Writes a snapshot to a temporary file, and renames it once it is complete and durable, so a file under the final
 /// name is always complete.
-public struct SnapshotWriter<D: Disk>: ~Copyable {
+public struct SnapshotWriter: ~Copyable {
     private static var writeBytes: Int { 1 << 20 }
 
-    private let disk: D
+    private let disk: any Disk
     public let path: String
     private let beside: String
     private var file: DiskFile?
@@ -118,7 +118,7 @@ public struct SnapshotWriter<D: Disk>: ~Copyable {
     private var written = 0
 
     /// Writes to any path. An existing file is replaced when the snapshot is complete.
-    public init(_ path: String, on disk: D, _ header: SnapshotHeader) throws(StorageError) {
+    public init(_ path: String, on disk: any Disk, _ header: SnapshotHeader) throws(StorageError) {
         self.disk = disk
         self.path = path
         beside = path + FileNames.besideSuffix
@@ -128,7 +128,7 @@ public struct SnapshotWriter<D: Disk>: ~Copyable {
 
     /// Writes snapshot `number` of a data directory.
     public init(
-        number: UInt64, in directory: borrowing DataDirectory<D>, _ header: SnapshotHeader
+        number: UInt64, in directory: borrowing DataDirectory, _ header: SnapshotHeader
     ) throws(StorageError) {
         let path = FileNames.join(directory.snapshotPath, FileNames.snapshot(number))
         try self.init(path, on: directory.disk, header)

@@ -14,8 +14,8 @@ public struct StartingPoint: Sendable {
     public let isIncomplete: Bool
 
     /// Verifies every snapshot that it considers. With `repairing`, it starts from whatever is readable.
-    public static func find<D: Disk>(
-        in directory: borrowing DataDirectory<D>, _ manifest: Manifest, repairing: Bool = false
+    public static func find(
+        in directory: borrowing DataDirectory, _ manifest: Manifest, repairing: Bool = false
     ) throws(StorageError) -> StartingPoint {
         var passedOver: [StorageError] = []
         for facts in manifest.snapshots.reversed() {

@@ -5,7 +5,7 @@
 import A2Base
 import A2Consensus
 
-struct FolderSalvage<D: Disk> {
+struct FolderSalvage {
     /// Nil if the voter may have made promises that it no longer knows.
     private(set) var voter: VoterID?
     /// For the new folder, before its log is written. It names a snapshot of the old folder.
@@ -18,11 +18,11 @@ struct FolderSalvage<D: Disk> {
     private typealias Batch = (span: Range<UInt64>, records: [(position: UInt64, record: StrongRecord)])
 
     private let paths: StrongPaths
-    private let disk: D
+    private let disk: any Disk
     private var batches: [Batch] = []
     private var durable: UInt64 = 0
 
-    init(_ paths: StrongPaths, on disk: D) throws(StorageError) {
+    init(_ paths: StrongPaths, on disk: any Disk) throws(StorageError) {
         self.paths = paths
         self.disk = disk
         let current = try Self.ifReadable { () throws(StorageError) in try StrongCheckpoint(paths.checkpoint, on: disk)
@@ -178,7 +178,7 @@ struct FolderSalvage<D: Disk> {
     }
 
     /// As far as they are readable.
-    static func storedFragments(_ paths: StrongPaths, on disk: D) -> [LogFragment] {
+    static func storedFragments(_ paths: StrongPaths, on disk: any Disk) -> [LogFragment] {
         var fragments: [LogFragment] = []
         try? StrongSnapshotFile.forEachChunk(of: paths.salvaged, fileBytes: nil, on: disk) { chunk in
             chunk.withView {

@@ -33,7 +33,7 @@ public struct EarlierCheckpoint: Equatable, Sendable {
     var name: String { "earlier-\(snapshotNumber)-\(replacedUnixMilliseconds)" }
 
     /// The oldest first.
-    static func list(_ paths: StrongPaths, on disk: some Disk) throws(StorageError) -> [EarlierCheckpoint] {
+    static func list(_ paths: StrongPaths, on disk: any Disk) throws(StorageError) -> [EarlierCheckpoint] {
         try disk.list(paths.folder).sorted().compactMap { name in
             let parts = name.split(separator: "-")
             guard parts.count == 3, parts[0] == "earlier", let number = UInt64(parts[1]), let time = Int64(parts[2])
@@ -44,14 +44,14 @@ public struct EarlierCheckpoint: Equatable, Sendable {
     }
 }
 
-struct SnapshotHistory<D: Disk> {
-    private let disk: D
+struct SnapshotHistory {
+    private let disk: any Disk
     private let paths: StrongPaths
     private(set) var kept: [EarlierCheckpoint]
     /// The readable checkpoints of `kept`; nil after a change.
     private var contents: [StrongCheckpoint]?
 
-    init(_ paths: StrongPaths, on disk: D) throws(StorageError) {
+    init(_ paths: StrongPaths, on disk: any Disk) throws(StorageError) {
         self.paths = paths
         self.disk = disk
         kept = try EarlierCheckpoint.list(paths, on: disk)

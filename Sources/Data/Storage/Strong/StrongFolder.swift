@@ -9,7 +9,7 @@ struct EntryPlace {
     var position: UInt64
 }
 
-public struct StrongFolder<D: Disk> {
+public struct StrongFolder {
     public private(set) var voter: VoterID
     /// The folder is not the original, which may have voted since it was copied.
     public let isCopy: Bool
@@ -19,7 +19,7 @@ public struct StrongFolder<D: Disk> {
     let paths: StrongPaths
     let checkpoint: StrongCheckpoint
     let log: RecoveredLog
-    private let disk: D
+    private let disk: any Disk
     private(set) var outline: LogOutline
     /// The locations of the entries after the snapshot.
     private(set) var places: [EntryPlace] = []
@@ -36,7 +36,7 @@ public struct StrongFolder<D: Disk> {
     /// Creates a folder with the state of a backup, as chunks of a snapshot. The node will be a new voter with an empty
     /// log. The state is used only by a recovery, and is deleted once a live owner sends its log.
     public static func writeRestored(
-        _ keyspace: KeyspaceID, label: [UInt8], chunks: [[UInt8]], in directory: String, on disk: D
+        _ keyspace: KeyspaceID, label: [UInt8], chunks: [[UInt8]], in directory: String, on disk: any Disk
     ) throws(StorageError) {
         var checkpoint = StrongCheckpoint()
         checkpoint.label = label
@@ -48,46 +48,48 @@ public struct StrongFolder<D: Disk> {
     }
 
     /// The keyspaces that have a folder in a data directory, ascending.
-    public static func list(in directory: String, on disk: D) throws(StorageError) -> [KeyspaceID] {
+    public static func list(in directory: String, on disk: any Disk) throws(StorageError) -> [KeyspaceID] {
         guard try disk.exists(StrongPaths.rootName, in: directory) else { return [] }
         return try disk.list(FileNames.join(directory, StrongPaths.rootName))
             .compactMap { $0.utf8.count == 16 ? UInt64($0, radix: 16) : nil }.sorted().map(KeyspaceID.init)
     }
 
     /// Reads no log.
-    public static func label(of keyspace: KeyspaceID, in directory: String, on disk: D) throws(StorageError) -> [UInt8]
+    public static func label(of keyspace: KeyspaceID, in directory: String, on disk: any Disk) throws(StorageError)
+        -> [UInt8]
     {
         try StrongCheckpoint(StrongPaths(keyspace, in: directory).checkpoint, on: disk).label
     }
 
     /// The starts of the history before the current snapshot, the oldest first.
-    public static func earlierCheckpoints(of keyspace: KeyspaceID, in directory: String, on disk: D)
+    public static func earlierCheckpoints(of keyspace: KeyspaceID, in directory: String, on disk: any Disk)
         throws(StorageError) -> [EarlierCheckpoint]
     {
         try EarlierCheckpoint.list(StrongPaths(keyspace, in: directory), on: disk)
     }
 
     /// While a node serves from the directory, this or `replay` may fail because a file has just been replaced.
-    public init(_ keyspace: KeyspaceID, in directory: String, from earlier: EarlierCheckpoint? = nil, on disk: D)
+    public init(_ keyspace: KeyspaceID, in directory: String, from earlier: EarlierCheckpoint? = nil, on disk: any Disk)
         throws(StorageError)
     {
         try self.init(
             StrongPaths(keyspace, in: directory), from: earlier, on: disk, mayChange: true, faults: [])
     }
 
-    public static func exists(at path: String, on disk: D) -> Bool {
+    public static func exists(at path: String, on disk: any Disk) -> Bool {
         (try? disk.copy(of: StrongPaths(folder: path).checkpoint)) != nil
     }
 
     /// Reads a folder by its path. All entries count as committed, because a voter records a commit only after the
     /// client has its reply.
-    public init(salvaging path: String, on disk: D) throws(StorageError) {
+    public init(salvaging path: String, on disk: any Disk) throws(StorageError) {
         try self.init(StrongPaths(folder: path), on: disk, mayChange: true, faults: [])
         commit = lastIndex
     }
 
     init(
-        _ paths: StrongPaths, from earlier: EarlierCheckpoint? = nil, on disk: D, mayChange: Bool, faults: StorageFaults
+        _ paths: StrongPaths, from earlier: EarlierCheckpoint? = nil, on disk: any Disk, mayChange: Bool,
+        faults: StorageFaults
     )
         throws(StorageError)
     {

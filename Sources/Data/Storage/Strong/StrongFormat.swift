@@ -85,7 +85,7 @@ struct VoteSummary {
     /// The note of the mark is padded to this length.
     static let noteBytes = 80
 
-    static func readMark<D: Disk>(_ paths: StrongPaths, on disk: D) throws(StorageError) -> (
+    static func readMark(_ paths: StrongPaths, on disk: any Disk) throws(StorageError) -> (
         position: UInt64, summary: VoteSummary
     )? {
         guard let (position, note) = try SyncMark.read(paths.summary, noteBytes: noteBytes, on: disk) else {
@@ -110,7 +110,7 @@ struct MirroredFile {
     private var mirror: String { path + ".copy" }
 
     /// The bytes between the preamble and the checksum of the first readable copy, and that copy's home.
-    func read(on disk: some Disk) throws(StorageError) -> (bytes: [UInt8], home: UInt64) {
+    func read(on disk: any Disk) throws(StorageError) -> (bytes: [UInt8], home: UInt64) {
         do { return try read(path, on: disk) } catch {
             guard error.isUnreadable, let second = try? read(mirror, on: disk) else { throw error.missingIfAbsent }
             probe("a voter reads the second copy of a file")
@@ -119,12 +119,12 @@ struct MirroredFile {
     }
 
     /// Whether both copies are readable, and begin with the same `count` bytes.
-    func isWhole(comparing count: Int = .max, on disk: some Disk) -> Bool {
+    func isWhole(comparing count: Int = .max, on disk: any Disk) -> Bool {
         let copies = [path, mirror].compactMap { try? read($0, on: disk).bytes.prefix(count) }
         return copies.count == 2 && copies[0] == copies[1]
     }
 
-    private func read(_ path: String, on disk: some Disk) throws(StorageError) -> (bytes: [UInt8], home: UInt64) {
+    private func read(_ path: String, on disk: any Disk) throws(StorageError) -> (bytes: [UInt8], home: UInt64) {
         let file = try disk.open(path, for: .reading, permissions: 0)
         defer { disk.close(file) }
         var buffer = ByteBuffer()
@@ -138,7 +138,7 @@ struct MirroredFile {
         return (buffer.view.slice(Preamble.byteCount, end - Preamble.byteCount).array, disk.home(file))
     }
 
-    func write(isMirrored: Bool = true, on disk: some Disk, _ fill: (inout ByteBuffer, _ home: UInt64) -> Void)
+    func write(isMirrored: Bool = true, on disk: any Disk, _ fill: (inout ByteBuffer, _ home: UInt64) -> Void)
         throws(StorageError)
     {
         var out = ByteBuffer()
@@ -167,18 +167,18 @@ enum VoterFile {
         MirroredFile(path: paths.voter, magic: "a2 vote\n", what: "a voter file")
     }
 
-    static func isWhole(_ paths: StrongPaths, on disk: some Disk) -> Bool {
+    static func isWhole(_ paths: StrongPaths, on disk: any Disk) -> Bool {
         file(paths).isWhole(comparing: 8, on: disk)
     }
 
-    static func read(_ paths: StrongPaths, on disk: some Disk) throws(StorageError) -> (id: VoterID, isCopy: Bool) {
+    static func read(_ paths: StrongPaths, on disk: any Disk) throws(StorageError) -> (id: VoterID, isCopy: Bool) {
         let (bytes, actualHome) = try file(paths).read(on: disk)
         guard bytes.count == 16 else { throw StorageError(.damaged, paths.voter, "a wrong length") }
         let (id, home) = bytes.withView { ($0.word64(at: 0).littleEndian, $0.word64(at: 8).littleEndian) }
         return (VoterID(rawValue: id), id == 0 || home != actualHome)
     }
 
-    static func write(_ id: VoterID, _ paths: StrongPaths, on disk: some Disk) throws(StorageError) {
+    static func write(_ id: VoterID, _ paths: StrongPaths, on disk: any Disk) throws(StorageError) {
         try file(paths).write(on: disk) { out, home in
             out.append(littleEndian: id.rawValue)
             out.append(littleEndian: home)
@@ -208,7 +208,7 @@ struct StrongCheckpoint {
 
     init() {}
 
-    init(_ path: String, on disk: some Disk) throws(StorageError) {
+    init(_ path: String, on disk: any Disk) throws(StorageError) {
         let isValid = try Self.file(path).read(on: disk).bytes.withView { bytes in
             var reader = ByteReader(bytes)
             promised = reader.ballot()
@@ -226,7 +226,7 @@ struct StrongCheckpoint {
         guard isValid else { throw StorageError(.damaged, path, "malformed contents") }
     }
 
-    func write(_ paths: StrongPaths, as earlier: EarlierCheckpoint? = nil, on disk: some Disk) throws(StorageError) {
+    func write(_ paths: StrongPaths, as earlier: EarlierCheckpoint? = nil, on disk: any Disk) throws(StorageError) {
         try Self.file(earlier.map(paths.earlier) ?? paths.checkpoint)
             .write(isMirrored: earlier == nil, on: disk) { out, _ in encode(to: &out) }
     }
@@ -259,7 +259,7 @@ enum StrongSnapshotFile {
 
     /// Writes a whole file, and returns its length.
     @discardableResult
-    static func write(_ chunks: some Sequence<[UInt8]>, to path: String, on disk: some Disk) throws(StorageError) -> Int
+    static func write(_ chunks: some Sequence<[UInt8]>, to path: String, on disk: any Disk) throws(StorageError) -> Int
     {
         var out = ByteBuffer()
         appendPreamble(to: &out)
@@ -269,7 +269,7 @@ enum StrongSnapshotFile {
     }
 
     /// Passes each chunk to `body`, after verifying it.
-    static func forEachChunk(of path: String, fileBytes: Int?, on disk: some Disk, _ body: ([UInt8]) -> Void)
+    static func forEachChunk(of path: String, fileBytes: Int?, on disk: any Disk, _ body: ([UInt8]) -> Void)
         throws(StorageError)
     {
         let file: DiskFile
@@ -287,7 +287,7 @@ enum StrongSnapshotFile {
 
     /// At least one chunk from `offset` on, verified, and the offset of the next. Offset 0 is the first chunk.
     static func read(
-        _ file: DiskFile, path: String, fileBytes: Int, offset: Int, bytesMax: Int, on disk: some Disk
+        _ file: DiskFile, path: String, fileBytes: Int, offset: Int, bytesMax: Int, on disk: any Disk
     ) throws(StorageError) -> (chunks: [[UInt8]], nextOffset: Int?) {
         var buffer = ByteBuffer()
         if offset == 0 {

@@ -5,21 +5,21 @@
 import A2Base
 import A2Consensus
 
-public final class StrongStore<D: Disk> {
+public final class StrongStore {
     private final class Slot {
         let keyspace: KeyspaceID
-        var writer: StrongWriter<D>?
+        var writer: StrongWriter?
         var operations: ArraySlice<DiskOperation> = []
         /// The changes of the first operation that the writer has taken.
         var changeCount = 0
         var unsyncedWriteCount = 0
         var isFull = false
-        var scrubCursor: StrongWriter<D>.ScrubCursor?
+        var scrubCursor: StrongWriter.ScrubCursor?
 
         init(_ keyspace: KeyspaceID) { self.keyspace = keyspace }
     }
 
-    private let disk: D
+    private let disk: any Disk
     private let directory: String
     private let segmentBytes: Int
     private let faults: StorageFaults
@@ -31,7 +31,7 @@ public final class StrongStore<D: Disk> {
     private var retention: SnapshotRetention?
 
     /// `directory` is the node's data directory.
-    public init(in directory: String, on disk: D, segmentBytes: Int = 8 << 20, faults: StorageFaults = []) {
+    public init(in directory: String, on disk: any Disk, segmentBytes: Int = 8 << 20, faults: StorageFaults = []) {
         self.directory = directory
         self.disk = disk
         self.segmentBytes = segmentBytes
@@ -233,7 +233,7 @@ public final class StrongStore<D: Disk> {
     }
 
     /// Creates the folder if it is missing, and rebuilds it if it is damaged.
-    private func read(_ paths: StrongPaths, _ slot: Slot, newVoter: VoterID) throws(StorageError) -> StrongFolder<D> {
+    private func read(_ paths: StrongPaths, _ slot: Slot, newVoter: VoterID) throws(StorageError) -> StrongFolder {
         if try exists(paths) {
             try remove(paths.rebuilt)
             do throws(StorageError) {
@@ -241,7 +241,7 @@ public final class StrongStore<D: Disk> {
                 try folder.forEachChunk { _ in }
                 // A segment is allocated before it is written, so a crash can tear a batch but not shorten the file.
                 if let last = folder.log.segments.last?.segment, folder.log.tornBytes > 0,
-                    last.contents.view.count < min(segmentBytes, StrongWriter<D>.firstSegmentBytes)
+                    last.contents.view.count < min(segmentBytes, StrongWriter.firstSegmentBytes)
                 {
                     throw StorageError(.damaged, last.path, at: last.contents.view.count, "the file is truncated")
                 }

@@ -4,7 +4,7 @@
 import A2Base
 import A2Consensus
 
-final class StrongWriter<D: Disk> {
+final class StrongWriter {
     private struct Draft {
         let number: Int
         let file: DiskFile
@@ -19,15 +19,15 @@ final class StrongWriter<D: Disk> {
         case entries(from: Int)
     }
 
-    private let disk: D
+    private let disk: any Disk
     private let paths: StrongPaths
     private let segmentBytes: Int
     private var checkpoint: StrongCheckpoint
-    private var history: SnapshotHistory<D>
+    private var history: SnapshotHistory
     /// Opened by the first write, because it allocates two segments, and most nodes never write.
-    private var writer: LogWriter<D>?
+    private var writer: LogWriter?
     private var unopenedLog: RecoveredLog?
-    private var summaryMark: SyncMark<D>?
+    private var summaryMark: SyncMark?
     private let voter: VoterID
     private var outline: LogOutline
     private var promised: Ballot
@@ -54,7 +54,7 @@ final class StrongWriter<D: Disk> {
     private static var owner: LogOwner { LogOwner(node: 0, replica: 0, incarnation: 0) }
 
     /// Afterwards everything that `folder` has read is durable.
-    init(_ folder: StrongFolder<D>, voter: VoterID, on disk: D, segmentBytes: Int) throws(StorageError) {
+    init(_ folder: StrongFolder, voter: VoterID, on disk: any Disk, segmentBytes: Int) throws(StorageError) {
         self.voter = voter
         outline = folder.outline
         self.disk = disk

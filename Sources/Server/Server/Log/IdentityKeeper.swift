@@ -28,7 +28,7 @@ struct LeaseLength {
 
 final class IdentityKeeper: @unchecked Sendable {
     /// Used only under the lock.
-    private var file: IdentityFile<SystemDisk>
+    private var file: IdentityFile
     private let lock = Guarded<Void>(())
     private var kept: KeptReplication
     /// The directory is a copy, so a node on the original may have written since.
@@ -52,7 +52,7 @@ final class IdentityKeeper: @unchecked Sendable {
     private static let leaseMillisecondsAhead: Int64 = 500
     private static let loweringMilliseconds: Int64 = 1000
 
-    init(_ file: consuming IdentityFile<SystemDisk>) {
+    init(_ file: consuming IdentityFile) {
         self.file = file
         // Unreadable contents are rejected elsewhere, before anything is written.
         kept = KeptReplication(self.file.identity.members) ?? KeptReplication()

@@ -28,7 +28,7 @@ final class LogPump: @unchecked Sendable {
     private let isWanted = Atomic<Bool>(false)
     /// The last sync was faster than handing it to another thread would have been.
     let isDiskQuick = Atomic<Bool>(true)
-    var writer: LogWriter<SystemDisk>
+    var writer: LogWriter
     /// The backlog position up to which everything is in the batch or written.
     private var position: UInt64
     var batch = ByteBuffer(capacity: 1 << 20)

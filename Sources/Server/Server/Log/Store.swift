@@ -13,12 +13,12 @@ import Synchronization
 
 /// Makes the noncopyable directory shareable. That is safe because its own fields never change.
 private final class DirectoryBox: @unchecked Sendable {
-    let value: DataDirectory<SystemDisk>
-    init(_ value: consuming DataDirectory<SystemDisk>) { self.value = value }
+    let value: DataDirectory
+    init(_ value: consuming DataDirectory) { self.value = value }
 }
 
 private struct Writing: ~Copyable {
-    var writer: LogWriter<SystemDisk>?
+    var writer: LogWriter?
 }
 
 final class Store: Sendable {
@@ -44,7 +44,7 @@ final class Store: Sendable {
     private static let backlogBytesPerMillisecondBits: UInt64 = 22
 
     private init(
-        directory: consuming DataDirectory<SystemDisk>, identity: consuming IdentityFile<SystemDisk>,
+        directory: consuming DataDirectory, identity: consuming IdentityFile,
         settings: Settings, logger: Logger
     ) throws(StorageError) {
         self.identity = identity.identity
@@ -94,7 +94,7 @@ final class Store: Sendable {
     }
 
     /// Users, functions and keyspaces are data too, and only a snapshot's footer counts them.
-    private static func hasSnapshotWithData(_ directory: borrowing DataDirectory<SystemDisk>) throws(StorageError)
+    private static func hasSnapshotWithData(_ directory: borrowing DataDirectory) throws(StorageError)
         -> Bool
     {
         for facts in try Manifest.read(from: directory).snapshots {
@@ -335,7 +335,7 @@ final class Store: Sendable {
     // MARK: Writing
 
     /// Hands the writer to the log pump, which does all writing from then on.
-    func takeWriter() -> LogWriter<SystemDisk> {
+    func takeWriter() -> LogWriter {
         let taken = writing.withLock { $0.writer.take() }
         guard let taken else { preconditionFailure("the log's writer is taken twice, or before the log was read") }
         return taken
@@ -344,7 +344,7 @@ final class Store: Sendable {
     /// For a peer that has fallen behind the backlog.
     func frames(
         from position: UInt64, entryBytesMax: Int
-    ) throws(LogReadFailure) -> LogFrameReader<SystemDisk> {
+    ) throws(LogReadFailure) -> LogFrameReader {
         try LogFrameReader(directory.value, from: position, entryBytesMax: entryBytesMax)
     }
 
@@ -364,7 +364,7 @@ final class Store: Sendable {
 
     func beginSnapshot(
         _ number: UInt64, start: UInt64, databases: Int, replica: Replica, _ now: Int64
-    ) throws(StorageError) -> SnapshotWriter<SystemDisk> {
+    ) throws(StorageError) -> SnapshotWriter {
         var owner = identity.owner
         owner.node = keeper.nodeID
         owner.replica = UInt32(replica.rawValue)

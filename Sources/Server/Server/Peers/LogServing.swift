@@ -31,7 +31,7 @@ final class LogServing: Sendable {
     func end(link: Int) { requests.post(.end(link: link)) }
 
     private func run() {
-        var readers: [Int: LogFrameReader<SystemDisk>] = [:]
+        var readers: [Int: LogFrameReader] = [:]
         while true {
             for request in requests.waitAndTakeAll() {
                 switch request {
@@ -44,7 +44,7 @@ final class LogServing: Sendable {
         }
     }
 
-    private func read(_ read: LogRead, _ reader: inout LogFrameReader<SystemDisk>?) -> LogReadOutcome {
+    private func read(_ read: LogRead, _ reader: inout LogFrameReader?) -> LogReadOutcome {
         do throws(LogReadFailure) {
             if reader?.position != read.from {
                 reader = try store.frames(from: read.from, entryBytesMax: read.entryBytesMax)

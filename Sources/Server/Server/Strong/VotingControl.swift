@@ -112,7 +112,7 @@ final class VotingControl: Sendable {
     }
 
     /// The requests that arrive during one sync share the next.
-    private func serve<D: Disk>(_ store: StrongStore<D>) throws(StorageError) {
+    private func serve(_ store: StrongStore) throws(StorageError) {
         var maintenanceMilliseconds = Int64.min
         var scrubs = ScrubSchedule()
         while true {

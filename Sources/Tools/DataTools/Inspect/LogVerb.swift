@@ -78,7 +78,7 @@ struct LogReading {
     let problem: StorageError?
     let tornBytes: Int
 
-    init(_ directory: borrowing DataDirectory<SystemDisk>) throws {
+    init(_ directory: borrowing DataDirectory) throws {
         let manifest = try Manifest.read(from: directory)
         let identity = try IdentityFile.read(from: directory)
         files = try LogFiles(directory, from: manifest.logNeededFrom)

@@ -329,10 +329,10 @@ struct RestorePlan {
 
 /// Writes a snapshot into a data directory.
 private final class DirectoryTarget: SnapshotTarget {
-    private var writer: SnapshotWriter<SystemDisk>
+    private var writer: SnapshotWriter
     private(set) var byteCount = 0
 
-    init(_ writer: consuming SnapshotWriter<SystemDisk>) { self.writer = writer }
+    init(_ writer: consuming SnapshotWriter) { self.writer = writer }
 
     func section(_ partition: Int, pieces: [Int], _ state: ByteView) throws(ToolFailure) {
         do throws(StorageError) {

@@ -82,7 +82,7 @@ struct StrongKeys {
         return try state(of: keyspace.definition, in: folder, path: directory)
     }
 
-    static func state(of definition: KeyspaceDefinition, in folder: StrongFolder<SystemDisk>, path: String) throws
+    static func state(of definition: KeyspaceDefinition, in folder: StrongFolder, path: String) throws
         -> [UInt8]?
     {
         guard folder.isConsistent, folder.commit > 0 || folder.restoredBytes != nil else { return nil }

@@ -18,7 +18,7 @@ struct KeyspaceHistory {
     let id: KeyspaceID
     let definition: KeyspaceDefinition
     private let directory: String
-    private var folder: StrongFolder<SystemDisk>
+    private var folder: StrongFolder
 
     /// A running node records a commit within a tenth of a second, and replaces files while they are opened.
     private static let attemptsMax = 20
@@ -53,9 +53,8 @@ struct KeyspaceHistory {
     }
 
     /// The mistake may be milliseconds old, so this waits a moment for the commit of the entries that are there.
-    private static func open(_ id: KeyspaceID, in directory: String, mayChange: Bool) throws -> StrongFolder<SystemDisk>
-    {
-        func read() throws -> StrongFolder<SystemDisk> {
+    private static func open(_ id: KeyspaceID, in directory: String, mayChange: Bool) throws -> StrongFolder {
+        func read() throws -> StrongFolder {
             for earlier in try StrongFolder.earlierCheckpoints(of: id, in: directory, on: SystemDisk()) {
                 if let folder = try? StrongFolder(id, in: directory, from: earlier, on: SystemDisk()) { return folder }
             }
