@@ -25,23 +25,23 @@ let modules: [Module] = [
     .swift("Support/OS", .system, .hot, uses: ["Base", "CLinux"]),
     .swift("Support/Uring", .system, .hot, uses: ["Base", "CUring"]),
     .swift("Support/Gzip", .pure, .cold, uses: ["CZlib"]),
-    .swift("Support/Zstd", .pure, .warm, uses: ["Base", "CZstd"]),
+    .swift("Support/Zstd", .pure, .hot, uses: ["Base", "CZstd"]),
     .swift("Support/TLS", .system, .hot, uses: ["OS", "COpenSSL"]),
 
     .swift("Data/CRDT", .pure, .hot, uses: ["Base"]),
     .swift("Protocols/RESP", .pure, .hot, uses: ["Base"]),
-    .swift("Protocols/RDB", .pure, .warm, uses: ["CRDT", "CLZF"], isOptimizedInTests: false),
+    .swift("Protocols/RDB", .pure, .hot, uses: ["CRDT", "CLZF"], isOptimizedInTests: false),
     .swift("Protocols/PeerWire", .pure, .hot, uses: ["CRDT", "CIntrinsics"]),
     .swift("Protocols/GRPC", .system, .hot, uses: ["RESP", "CHTTP2"]),
     .swift("Protocols/Health", .pure, .cold, uses: ["Base"]),
-    .swift("Protocols/RESPClient", .system, .warm, uses: ["RESP", "Health", "Options", "TLS"]),
+    .swift("Protocols/RESPClient", .system, .hot, uses: ["RESP", "Health", "Options", "TLS"]),
 
-    .swift("Cluster/Membership", .pure, .warm, uses: ["PeerWire"]),
+    .swift("Cluster/Membership", .pure, .hot, uses: ["PeerWire"]),
     .swift("Cluster/Consensus", .pure, .hot, uses: ["Base"]),
     .swift("Data/Keyspace", .pure, .hot, uses: ["CRDT", "CIntrinsics"]),
     .swift("Data/Backlog", .pure, .hot, uses: ["PeerWire", "CIntrinsics"]),
     .swift("Data/Storage", .system, .hot, uses: ["Backlog", "Consensus", "OS", "Zstd", "CIntrinsics"]),
-    .swift("Data/Tier", .system, .warm, uses: ["Keyspace", "OS", "Uring", "CIntrinsics"]),
+    .swift("Data/Tier", .system, .hot, uses: ["Keyspace", "OS", "Uring", "CIntrinsics"]),
     .swift("Data/Backup", .system, .cold, uses: ["Storage", "CCurl"]),
 
     .swift(
@@ -58,17 +58,17 @@ let modules: [Module] = [
     .swift("Cluster/Remote", .pure, .hot, uses: ["Execution"], isOptimizedInTests: false),
     .swift("Cluster/Strong", .pure, .hot, uses: ["Remote"], isOptimizedInTests: false),
 
-    .swift("Server/Migration", .system, .warm, uses: ["Strong", "RESPClient"]),
+    .swift("Server/Migration", .system, .hot, uses: ["Strong", "RESPClient"]),
     .swift(
         "Server/Server", .system, .hot,
         uses: ["Replication", "Strong", "Backup", "Tier", "Migration", "GRPC", "Uring", "CYAML"]),
 
-    .swift("Tools/Client", .system, .warm, uses: ["RESPClient"]),
+    .swift("Tools/Client", .system, .hot, uses: ["RESPClient"]),
     .swift("Tools/ToolSupport", .system, .cold, uses: ["RESPClient", "Storage", "Keyspace"]),
-    .swift("Tools/DataTools", .system, .warm, uses: ["ToolSupport", "Migration", "Strong", "Backup", "Tier"]),
+    .swift("Tools/DataTools", .system, .hot, uses: ["ToolSupport", "Migration", "Strong", "Backup", "Tier"]),
     .swift("Tools/Admin", .system, .cold, uses: ["DataTools", "Gzip"]),
     .swift("Tools/LoadGenerator", .system, .hot, uses: ["RESPClient", "GRPC"]),
-    .swift("Tools/Linearizability", .pure, .warm, uses: ["Base"]),
+    .swift("Tools/Linearizability", .pure, .hot, uses: ["Base"]),
     .swift("Tools/Bench", .system, .cold, uses: ["LoadGenerator", "Linearizability"]),
     .swift("Tools/Console", .system, .cold, uses: ["Commands", "RESPClient", "Gzip", "CEdit"]),
     .c("Tools/Guides", .pure),
@@ -126,10 +126,8 @@ struct Module {
 
     /// How much the speed of a module matters, and so how much time the optimizer gets for it.
     enum Heat {
-        /// Runs for every request, frame or message.
+        /// Runs for every request, frame or message, or loops over keys or members.
         case hot
-        /// Loops over keys or members, outside the path of a request.
-        case warm
         /// Text, options and other code that waits for a person or the network.
         case cold
     }
@@ -216,7 +214,6 @@ struct Module {
         return switch heat {
         // One request crosses five modules, and without this flag the calls between them do not inline.
         case .hot: common + ["-cross-module-optimization"]
-        case .warm: common + ["-cross-module-optimization", "-Osize"]
         case .cold: common + ["-Onone"]
         }
     }
