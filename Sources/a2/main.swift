@@ -36,7 +36,7 @@ private func run(_ words: [String]) -> Int32 {
         case "completions": return print(arguments, oneOf: arguments.subcommand.operandWords, Completions.script)
         case "man": return print(arguments, oneOf: ManualPages.generated, ManualPages.page)
         case "version":
-            Terminal.print("a2 \(Version.number)\n")
+            Terminal.print("a2 \(Version.number)\n" + (Version.slowBuildNotice.map { "This build is \($0).\n" } ?? ""))
             return ExitStatus.success
         case "help": return try help(arguments)
         default: throw UsageError("'\(arguments.subcommand.name)' is not part of this build")

@@ -8,7 +8,7 @@ extension EndToEnd {
             arguments: [
                 "gateway", "tokens", "smuggling", "metrics", "cluster_client", "package", "large_copy",
                 "careful_console", "unauthenticated_bodies", "links_only_read", "monitoring_only", "second_address",
-                "bench_workloads", "explicit_plain_text",
+                "bench_workloads", "slow_build", "explicit_plain_text",
             ])
         func steps(name: String) throws { try runSteps(name, of: "operation.py") }
     }

@@ -40,6 +40,7 @@ public enum BenchMain {
     private static func dispatch(_ options: BenchOptions) throws(BenchFailure) -> Int32 {
         // Comparing only reads two files, so it needs no signal handling.
         if options.verb == .compare { return try CompareVerb(options: options).run() }
+        if let notice = Version.slowBuildNotice { Terminal.printError("a2 bench: warning: this build is \(notice)\n") }
         let interruption = Interruption()
         switch options.verb {
         case .run, .compare:

@@ -173,6 +173,16 @@ def cluster_client():
     until(lambda: ports(first.call) == [first.port])
 
 
+def slow_build():
+    """Every way in says whether the build is unoptimized."""
+    node = Node("--ephemeral")
+    until(lambda: node.call("PING") == b"PONG")
+    is_slow = b"a2_build:release" not in node.call("INFO a2")
+    bench = a2(f"bench -p {node.port} -t ping_inline -n 10").stderr
+    told = [a2("--version").stdout, open("log1").read(), a2("demo --no-load -c PING").stderr, *bench.splitlines()]
+    assert sum("swift build -c release" in text for text in told) == (5 if is_slow else 0), told
+
+
 def bench_workloads():
     """On a Redis Cluster, which refuses a request at the wrong node."""
     buses = [free_port(), free_port()]

@@ -106,7 +106,10 @@ import Testing
         #expect(try bench("-n", "x").exit == .exited(2))
         #expect(try bench("converge", "--targets", "a:1").exit == .exited(2))
         let csv = try bench("-p", port, "-a", "secret", "-n", "10", "--csv", "-t", "set", "-3", "--dbnum", "2")
-        #expect(csv.output.hasPrefix("\"test\",\"rps\",\"avg_latency_ms\"") && csv.output.contains("\n\"SET\",\""))
+        // The output includes stderr, where a debug build warns that it is slow.
+        let rows = csv.output.split(separator: "\n").filter { !$0.hasPrefix("a2 bench: warning: ") }
+        #expect(rows.first?.hasPrefix("\"test\",\"rps\",\"avg_latency_ms\"") == true)
+        #expect(rows.dropFirst().contains { $0.hasPrefix("\"SET\",\"") })
     }
 
     @Test("Ctrl-C prints what was measured so far")

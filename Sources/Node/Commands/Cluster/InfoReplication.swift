@@ -62,7 +62,8 @@ extension InfoReport {
 
     var ours: Fields {
         let own: Fields = [
-            ("a2_version", Version.number), ("a2_node_id", "\(node.id)"), ("a2_replica", "\(node.replica)"),
+            ("a2_version", Version.number), ("a2_build", Version.slowBuildNotice ?? "release"),
+            ("a2_node_id", "\(node.id)"), ("a2_replica", "\(node.replica)"),
             ("a2_name", node.name), ("a2_region", settings.text(.region)),
             ("a2_cluster", settings.text(.cluster)), ("a2_loops", "\(node.identity.loopCount)"),
             ("a2_loop_turns_total", "\(readings.loopTurns)"), ("a2_partitions", "\(Slots.partitionCount)"),

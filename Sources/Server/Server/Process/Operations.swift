@@ -49,6 +49,7 @@ final class Operations {
     func announceStart() {
         let settings = shared.node.settings
         warnIfExposed()
+        if let notice = Version.slowBuildNotice { logger.notice("this build is \(notice)") }
         logger.notice(
             "serving",
             [

@@ -3,6 +3,15 @@ public enum Version {
     public static let number = "0.11.0"
     /// The level of Redis whose commands and replies clients may expect.
     public static let redisLevel = "7.4.2"
+
+    /// Nil in a release build. It has no comma or colon, so that it can be a value of INFO.
+    public static var slowBuildNotice: String? {
+        #if DEBUG
+            "unoptimized and many times slower than the product; build that with swift build -c release"
+        #else
+            nil
+        #endif
+    }
 }
 
 /// Exit statuses, for scripts.

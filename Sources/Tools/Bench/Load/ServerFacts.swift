@@ -37,8 +37,18 @@ struct ServerFacts: Sendable {
     static func read(_ target: LoadTarget) throws(BenchFailure) -> InfoText? {
         let connection = try ControlConnection(target)
         guard case .bulk(let text) = try info(connection) else { return nil }
-        return InfoText(String(decoding: text, as: UTF8.self))
+        let information = InfoText(String(decoding: text, as: UTF8.self))
+        if let build = information["a2_build"], build != "release",
+            slowServers.withLock({ $0.insert(target.name).inserted })
+        {
+            Terminal.printError(
+                "a2 bench: warning: the server at \(target.name) is \(ControlCharacters.escaped(build))\n")
+        }
+        return information
     }
+
+    /// Those that have caused a warning.
+    private static let slowServers = Guarded<Set<String>>([])
 
     private static func info(_ connection: ControlConnection) throws(BenchFailure) -> ReplyValue {
         let reply = try connection.call("INFO", "everything")

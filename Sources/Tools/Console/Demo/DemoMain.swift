@@ -16,6 +16,9 @@ public enum DemoMain {
             var plan = try ConsolePlan(
                 ParsedArguments(.console, ["--port", "1"] + words),
                 environment: environment.merging(["A2_CONFIG": "/dev/null"]) { $1 })
+            if let notice = Version.slowBuildNotice, !plan.settings.isQuiet {
+                Terminal.printError("a2: this build is \(notice)\n")
+            }
             let cluster = try DemoCluster(isSpread: arguments.has("spread"))
             defer { cluster.end() }
             let demo = try Demo(cluster, hasLoad: !arguments.has("no-load"))
