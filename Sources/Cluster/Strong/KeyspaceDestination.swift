@@ -75,8 +75,8 @@ public final class KeyspaceDestination: RemoteDestination {
         switch batch.purpose {
         case .commands, .relay, .restitution: slots[slot].pieces += first + 1..<batch.pieces.count
         case .subscription: request.intent = .subscribe
-        case .gathering(let command, let migration):
-            request.migration = migration
+        case .gathering(let command, let keyMigration):
+            request.keyMigration = keyMigration
             switch command.pointee.reach {
             case .drop: request.intent = .close
             case .kill: request.intent = command.pointee.flags.contains(.managesFunctions) ? .killFunction : .killScript

@@ -135,7 +135,7 @@ public final class RequestExecutor {
         session.pointee = Session(id: id.slotKey, isAuthenticated: true)
         session.pointee.strong.isHosted = true
         session.pointee.strong.distrustsClock = distrustsClock
-        session.pointee.migration = request.migration
+        session.pointee.keyMigration = request.keyMigration
         if request.reportsReads { session.pointee.tracking = Tracking() }
         executor.monitoredCalls = request.context.reportsCalls ? [] : nil
         session.pointee.strong.isShortOfMemory = request.isOriginFull || node.memory.isFullForStrongKeys

@@ -85,7 +85,7 @@ struct StrongRequest {
     var watch: WatchToken?
     var context = SessionContext()
     /// For MIGRATE after its first round: the keys that the target has accepted.
-    var migration: MigrationOutcome?
+    var keyMigration: KeyMigrationOutcome?
     var body: [UInt8] = []
 
     init(keyspace: KeyspaceID, requestSlot: RequestSlot) {
@@ -134,7 +134,7 @@ struct StrongRequest {
         bytes.append(varint: trackingGeneration)
         bytes.append(watch: watch)
         context.write(to: &bytes)
-        bytes.append(words: migration.map { [$0.encoded] } ?? [])
+        bytes.append(words: keyMigration.map { [$0.encoded] } ?? [])
         bytes.append(body)
         return bytes.array
     }
@@ -159,7 +159,7 @@ struct StrongRequest {
         trackingGeneration = reader.varint()
         watch = reader.watch()
         context = SessionContext(reading: &reader)
-        migration = reader.words().first?.withView { MigrationOutcome(decoding: $0) }
+        keyMigration = reader.words().first?.withView { KeyMigrationOutcome(decoding: $0) }
         body = reader.view(reader.remaining).array
         guard reader.isValid, !allowsStaleState || !mayWrite && intent == .run
         else { return nil }

@@ -150,17 +150,17 @@ public final class Node: Sendable {
     /// Call whenever the stored source may have changed, with its partition locked.
     public func adoptSource(_ stored: StoredSource) {
         let order = stored.order
-        let move = stored.move
+        let migration = stored.migration
         // Before clients may write: see `Audience.followedDatabases`.
         listeners.audience.followedDatabases = stored.hasPosition ? order?.databases.targetMask ?? 0 : 0
         // Before a cancelled move stops forwarding, so that both sides never accept writes.
-        let refilled = move?.phase.stance == .serves ? 0 : order?.databases.targetMask ?? 0
+        let refilled = migration?.phase.stance == .serves ? 0 : order?.databases.targetMask ?? 0
         if case let closed = stored.closedDatabases & ~refilled, closed != cluster.source.closedDatabases {
             cluster.source.closedDatabases = closed
             refreshSlowPath()
         }
-        guard cluster.source.adopt(order, move) else { return }
-        let isReplica = order != nil && move == nil
+        guard cluster.source.adopt(order, migration) else { return }
+        let isReplica = order != nil && migration == nil
         self[gate: .following] = isReplica ? WriteGate("READONLY You can't write against a read only replica.") : nil
         process.onSourceChange()
     }
@@ -191,7 +191,7 @@ public final class Node: Sendable {
     private func refreshSlowPath() {
         gates.withLock { gates in
             let checksAll =
-                isLoading || cluster.source.isMoving || !listeners.audience.events.isDisjoint(with: [.new, .miss])
+                isLoading || cluster.source.isMigrating || !listeners.audience.events.isDisjoint(with: [.new, .miss])
             let checksWrites = gates.first != nil || memory.limitBytes > 0 || cluster.source.closedDatabases != 0
             slowPath.store(
                 checksAll ? SlowPath.ofAll : checksWrites ? SlowPath.ofWrites : SlowPath.none, ordering: .relaxed)

@@ -47,7 +47,7 @@ public struct ProcessReadings: Sendable {
     public var handshakesFailed: UInt64 = 0
     public var clientsEvicted: UInt64 = 0
     /// Idle connections that MIGRATE keeps.
-    public var migrationConnections = 0
+    public var keyMigrationConnections = 0
     /// Nil if there is no TLS port.
     public var certificate: (fingerprint: String, secondsLeft: Int, lifetimeSeconds: Int)?
     public var inputBytes: UInt64 = 0

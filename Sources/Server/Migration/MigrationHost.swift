@@ -65,7 +65,7 @@ public struct MigrationHost: Sendable {
     /// Makes a socket a client of this node that may read all keys.
     let adoptReader: @Sendable (Int32) -> Void
     /// Wakes the event loops, and returns the `SourceStatus.generation` that all of them have carried out.
-    public var followedMoveGeneration: @Sendable () -> UInt64 = { 0 }
+    public var adoptedMigrationGeneration: @Sendable () -> UInt64 = { 0 }
 
     public init(
         _ node: Node, locking: HostLocking, clients: ReplicationClients, nextClientID: @escaping @Sendable () -> UInt64,

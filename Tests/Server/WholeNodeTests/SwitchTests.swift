@@ -183,7 +183,7 @@ private let regions = Layout(regions: [1, 1, 1])
     }
 
     @Test("The source is closed only after a distant node's last command") func distantNode() {
-        simulate(Layout(), mutation: MoveFaults.votesBeforeDrain, symptom: "NOREPLICAS") { cluster in
+        simulate(Layout(), mutation: MigrationFaults.votesBeforeDrain, symptom: "NOREPLICAS") { cluster in
             let story = MoveStory(cluster, hasKeyspace: false)
             cluster.network.path(from: 3, to: story.redis.machine.number).delayMicroseconds = 300_000
             cluster.pass(milliseconds: 50)
@@ -193,7 +193,7 @@ private let regions = Layout(regions: [1, 1, 1])
     }
 
     @Test("The cluster serves only after the source's last write") func slowStream() {
-        simulate(Layout(), mutation: MoveFaults.skipsCatchUp, symptom: ", not ") { cluster in
+        simulate(Layout(), mutation: MigrationFaults.skipsCatchUp, symptom: ", not ") { cluster in
             let story = MoveStory(cluster, hasKeyspace: false)
             story.redis.streamDelayMilliseconds = 100
             story.turn(toSwitched: true)
@@ -202,7 +202,7 @@ private let regions = Layout(regions: [1, 1, 1])
     }
 
     @Test("The source serves again only after the last write of every region") func lastWrites() {
-        simulate(regions, mutation: MoveFaults.skipsLastWrites, symptom: ", not ") { cluster in
+        simulate(regions, mutation: MigrationFaults.skipsLastWrites, symptom: ", not ") { cluster in
             let story = MoveStory(cluster, hasKeyspace: false)
             for isSwitched in [true, false] { story.turn(toSwitched: isSwitched) }
             story.end()
@@ -210,7 +210,8 @@ private let regions = Layout(regions: [1, 1, 1])
     }
 
     @Test("A member that loses power after the switch does not return to the source") func forgottenVote() {
-        simulate(Layout(fsync: "everysec"), mutation: MoveFaults.votesBeforeSync, symptom: "forwarding") { cluster in
+        simulate(Layout(fsync: "everysec"), mutation: MigrationFaults.votesBeforeSync, symptom: "forwarding") {
+            cluster in
             let story = MoveStory(cluster, hasKeyspace: false)
             story.end()
             story.redis.start()

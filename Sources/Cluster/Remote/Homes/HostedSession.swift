@@ -247,7 +247,7 @@ public final class HostedSession {
         reply.pointee.buffer.shrink(to: 1 << 12)
         replyEnds.removeAll(keepingCapacity: replyEnds.count <= 64)
         request = nil
-        session.pointee.migration = nil
+        session.pointee.keyMigration = nil
         return answer
     }
 }

@@ -8,7 +8,7 @@ extension RemoteBatch {
     public enum Purpose {
         case commands
         /// One command for one keyspace after the other, up to the first error.
-        case gathering(Command.Reference, MigrationOutcome?)
+        case gathering(Command.Reference, KeyMigrationOutcome?)
         /// The reply of CLIENT TRACKING waits until each target has answered, or has failed to.
         case subscription
         case relay(node: UInt8)

@@ -96,7 +96,7 @@ public final class RemoteSession {
         _ command: Command.Reference, _ arguments: Arguments, in keyspaces: [Keyspace], from caller: Caller
     ) {
         let words = IndexCall.words(of: command, arguments, caller.session.pointee, on: node)
-        openBatch(for: .gathering(command, caller.session.pointee.migration.take()), caller)
+        openBatch(for: .gathering(command, caller.session.pointee.keyMigration.take()), caller)
             .appendCopies(of: words, for: keyspaces.map { .keyspace($0.id) }, mayWrite: command.pointee.flags.mayWrite)
     }
 
@@ -182,10 +182,10 @@ public final class RemoteSession {
 
     /// Sends the blocked commands of the moved databases to the source. Returns whether no other command for these
     /// databases is under way in this cluster. Call again until then.
-    public func divert(_ move: MoveView, now: Int64) -> Bool {
+    public func divert(_ migration: MigrationView, now: Int64) -> Bool {
         var isDrained = true
         for (id, client) in clients.sorted(by: { $0.key < $1.key }) {
-            guard let batch = client.batch, move.diverts(batch.context.database) else { continue }
+            guard let batch = client.batch, migration.diverts(batch.context.database) else { continue }
             switch batch.pieces.last?.target {
             case .source, .node: continue
             default: isDrained = false

@@ -1,4 +1,4 @@
-/// A2.MIGRATION, the commands behind `a2 migrate`. The handlers record a request, and `MoveCoordinator` carries it out.
+/// A2.MIGRATION, the commands behind `a2 migrate`. The handlers record a request, and `MigrationCoordinator` carries it out.
 import A2Base
 import A2Consensus
 import A2NodeState
@@ -56,7 +56,7 @@ private func begin(_ call: inout Invocation) throws(CommandError) {
     let isForced = arguments.count % 2 == 1
     guard !isForced || arguments.isWord(arguments.count - 1, "force") else { throw .syntax }
     var order = try call.sourceOrder(hostAt: 2, isForced: isForced)
-    var move = MoveState(arguments.isWord(1, "back") ? .returning : .forwarding, step: call.randomWord())
+    var migration = MigrationState(arguments.isWord(1, "back") ? .returning : .forwarding, step: call.randomWord())
     let scope: CommitScope = call.node.settings.text(.strongCommit) == "local" ? .local : .automatic
     for index in stride(from: 4, to: arguments.count - 1, by: 2) {
         let value = arguments[index + 1]
@@ -66,13 +66,13 @@ private func begin(_ call: inout Invocation) throws(CommandError) {
             order.databases = map
         } else if arguments.isWord(index, "strong"), let declaration = try? StrongDeclaration(value.string),
             declaration.prefix.count <= KeyspaceDefinition.prefixBytesMax,
-            move.wantedKeyspaces.count < KeyspaceDefinition.countMax
+            migration.wantedKeyspaces.count < KeyspaceDefinition.countMax
         {
-            move.wantedKeyspaces.append(KeyspaceDefinition(declaration, scope: scope))
+            migration.wantedKeyspaces.append(KeyspaceDefinition(declaration, scope: scope))
         } else if arguments.isWord(index, "proposals"),
-            let answer = MoveState.Proposals(rawValue: value.string.lowercased())
+            let answer = MigrationState.Proposals(rawValue: value.string.lowercased())
         {
-            move.proposals = answer
+            migration.proposals = answer
         } else {
             throw .syntax
         }
@@ -81,39 +81,39 @@ private func begin(_ call: inout Invocation) throws(CommandError) {
     guard order.databases.isWhole || targets == order.databases.targets(below: Limits.databasesMax) else {
         throw .databaseOutOfRange
     }
-    if let stray = move.wantedKeyspaces.first(where: { !targets.contains($0.database) }) {
+    if let stray = migration.wantedKeyspaces.first(where: { !targets.contains($0.database) }) {
         throw .built("ERR database \(stray.database) of this cluster is not among those that the move fills")
     }
-    call.effect = .walk(OrderWalk(order, move: move, isForced: isForced, call.node))
+    call.effect = .walk(OrderWalk(order, migration: migration, isForced: isForced, call.node))
 }
 
 extension StoredSource {
     /// Begins a move back, or continues an earlier order. Returns the error if it refuses.
-    func begin(_ wanted: MoveState, of new: SourceOrder, on node: Node) -> String? {
+    func begin(_ wanted: MigrationState, of new: SourceOrder, on node: Node) -> String? {
         guard let former = order else {
             guard new.isForced || switched.contains(new.subject) else {
                 return
                     "ERR This cluster has not switched from \(new.address) with these databases. Add FORCE to replace that server's data"
             }
-            store(new, move: wanted)
+            store(new, migration: wanted)
             return nil
         }
-        guard former.databases == new.databases, move == nil || former.address == new.address || new.isForced,
-            move != nil || wanted.phase == .forwarding
+        guard former.databases == new.databases, migration == nil || former.address == new.address || new.isForced,
+            migration != nil || wanted.phase == .forwarding
         else {
             return
                 "ERR This cluster follows \(former.address) for the databases \(former.databases.text): finish or cancel that first"
         }
         // A node that takes over keeps the phase, so that it completes or undoes an interrupted switch.
-        var state = move ?? wanted
+        var state = migration ?? wanted
         if former.node == new.node, state.phase != .forwarding || wanted.phase != .forwarding { return nil }
         if wanted.phase == .forwarding {
             state.wantedKeyspaces = wanted.wantedKeyspaces
             state.proposals = wanted.proposals
         }
-        let isNew = new.isForced || move == nil || !node.cluster.source.report.failure.isEmpty
+        let isNew = new.isForced || migration == nil || !node.cluster.source.report.failure.isEmpty
         if isNew { state.step = wanted.step }
-        store(isNew ? new : former, move: state)
+        store(isNew ? new : former, migration: state)
         return nil
     }
 }
@@ -124,7 +124,7 @@ private func request(_ call: inout Invocation) throws(CommandError) {
     let keys = try comparedKeys(call.arguments, from: isForced ? 3 : 2)
     let source = call.node.cluster.source
     let report = source.report
-    guard let order = report.order, let move = report.move else { throw .fixed("ERR No move is under way") }
+    guard let order = report.order, let migration = report.migration else { throw .fixed("ERR No move is under way") }
     guard order.node == call.node.id else {
         throw .built("ERR Node \(order.node) runs this move: send the command to that node")
     }
@@ -134,7 +134,8 @@ private func request(_ call: inout Invocation) throws(CommandError) {
         })
     else { throw .databaseOutOfRange }
     let cancels = call.arguments.isWord(1, "cancel")
-    guard report.progress.request == nil, move.phase == .forwarding || cancels && move.phase == .returning else {
+    guard report.progress.request == nil, migration.phase == .forwarding || cancels && migration.phase == .returning
+    else {
         throw .fixed("TRYAGAIN A switch is under way")
     }
     source.update(order) {
@@ -172,9 +173,10 @@ private final class StatusWalk: Walk {
         let report = source.report
         let outcome = source.outcome.withLock { $0 }
         let existing =
-            call.node.cluster.keyspaces.map.keyspaces.map(\.definition) + (report.move?.formerKeyspaces ?? [])
+            call.node.cluster.keyspaces.map.keyspaces.map(\.definition) + (report.migration?.formerKeyspaces ?? [])
         let lists: KeyValuePairs = [
-            "strong": (report.move?.wantedKeyspaces ?? []).map(\.declaration), "existing": existing.map(\.declaration),
+            "strong": (report.migration?.wantedKeyspaces ?? []).map(\.declaration),
+            "existing": existing.map(\.declaration),
             "switched": switched, "warnings": outcome.warnings,
             "closed": (0..<call.node.configuration.selectableCount).filter(source.isClosed).map { "\($0)" },
         ]
@@ -182,8 +184,8 @@ private final class StatusWalk: Walk {
         call.reply.field("source", report.order?.address)
         call.reply.field("databases", report.order?.databases.text)
         call.reply.field("node", report.order.map { Int64($0.node) })
-        call.reply.field("phase", report.move?.phase.rawValue)
-        call.reply.field("proposals", report.move?.proposals.rawValue)
+        call.reply.field("phase", report.migration?.phase.rawValue)
+        call.reply.field("proposals", report.migration?.proposals.rawValue)
         call.reply.field("busy", Int64(report.progress.request == nil ? 0 : 1))
         call.reply.field("obstacle", report.order?.node == call.node.id ? report.progress.obstacle : nil)
         call.reply.field("clients", Int64(source.forwardingClients.load(ordering: .relaxed)))

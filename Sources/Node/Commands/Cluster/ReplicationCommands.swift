@@ -77,7 +77,7 @@ extension Invocation {
 final class OrderWalk: Walk {
     private let order: SourceOrder?
     /// Nil for REPLICAOF.
-    private let move: MoveState?
+    private let migration: MigrationState?
     private let isForced: Bool
     private let node: Node
     private var keyCount: Int
@@ -85,13 +85,13 @@ final class OrderWalk: Walk {
     private var refusal: String?
     private var isUnchanged = false
 
-    init(_ order: SourceOrder?, move: MoveState? = nil, isForced: Bool, _ node: Node) {
+    init(_ order: SourceOrder?, migration: MigrationState? = nil, isForced: Bool, _ node: Node) {
         let strong = KeyspaceReport.all(on: node).filter {
             order?.databases.source(of: $0.keyspace.definition.database) != nil
         }
         keyCount = strong.reduce(0) { $0 + $1.summary.keys }
         self.order = order
-        self.move = move
+        self.migration = migration
         self.isForced = isForced
         self.node = node
     }
@@ -117,9 +117,9 @@ final class OrderWalk: Walk {
             refusal =
                 "ERR Node \(former.node) follows \(former.address) for this cluster. Send the command to that node, "
                 + "or add FORCE if it is lost"
-        } else if let order, let move, former != nil || move.phase == .returning {
-            refusal = stored.begin(move, of: order, on: node)
-        } else if stored.move != nil, !isForced || order != nil {
+        } else if let order, let migration, former != nil || migration.phase == .returning {
+            refusal = stored.begin(migration, of: order, on: node)
+        } else if stored.migration != nil, !isForced || order != nil {
             refusal = "ERR A move from Redis is under way: finish or cancel it with a2 migrate"
         } else if !isForced, former == nil, order != nil, keyCount > 0 {
             refusal =
@@ -127,7 +127,7 @@ final class OrderWalk: Walk {
         } else if !isForced, let former, former.address == order?.address, node.cluster.source.report.failure.isEmpty {
             isUnchanged = true
         } else if former != nil || order != nil {
-            stored.store(order, move: move)
+            stored.store(order, migration: migration)
         }
         if order == nil, refusal == nil { stored.setClosed(false, .whole) }
     }
@@ -199,7 +199,7 @@ extension Invocation {
     /// False, with nothing replied, unless this node follows a Redis server.
     func replyRoleOfFollower() -> Bool {
         let report = node.cluster.source.report
-        guard let order = report.order, order.node == node.id, report.move == nil else { return false }
+        guard let order = report.order, order.node == node.id, report.migration == nil else { return false }
         reply.array(5)
         reply.bulk("slave")
         reply.bulk(order.host)
@@ -229,7 +229,7 @@ extension InfoReport {
         let linkError = report.shards.lazy.map(\.linkError).first { !$0.isEmpty } ?? ""
         let errors: Fields = [("a2_source_failure", line(report.failure)), ("a2_source_link_error", line(linkError))]
         // A node that forwards accepts writes, and clients check that by its role.
-        let role: Fields = report.move == nil ? ofRedis : [("role", "master")]
+        let role: Fields = report.migration == nil ? ofRedis : [("role", "master")]
         return role + source + errors
             + report.shards.enumerated().map { number, shard in
                 (

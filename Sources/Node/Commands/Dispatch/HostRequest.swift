@@ -36,7 +36,7 @@ public enum HostRequest {
     /// BGSAVE CANCEL.
     case cancelSave
     /// The command has not finished: it runs again once the target has answered.
-    indirect case migrate(MigrationRequest)
+    indirect case migrate(KeyMigrationRequest)
     case shutdown(ShutdownMode)
     /// CONFIG REWRITE.
     case rewriteConfiguration

@@ -3,9 +3,9 @@ import A2Base
 import A2NodeState
 
 /// A move as one event loop sees it.
-public struct MoveView {
+public struct MigrationView {
     public var databases = DatabaseMap.whole
-    public var stance = MoveStance.serves
+    public var stance = MigrationStance.serves
     /// Commands have been held for longer than strong-timeout.
     public var isOverdue = false
 
@@ -22,7 +22,9 @@ public enum SourceRoute {
     case refused(CommandError)
 
     /// For a client's command, which has a valid arity.
-    public init(_ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, in view: MoveView) {
+    public init(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, in view: MigrationView
+    ) {
         let flags = command.pointee.flags
         if flags.contains(.runsTransaction) {
             self = session.transaction.flatMap { $0.isBroken ? nil : Self.route($0, session, view) } ?? .unaffected
@@ -36,7 +38,9 @@ public enum SourceRoute {
         }
     }
 
-    private static func route(_ command: Command.Reference, _ arguments: Arguments, database: Int, _ view: MoveView)
+    private static func route(
+        _ command: Command.Reference, _ arguments: Arguments, database: Int, _ view: MigrationView
+    )
         -> SourceRoute
     {
         if view.stance == .serves { return .unaffected }
@@ -45,7 +49,7 @@ public enum SourceRoute {
         if !view.databases.isWhole {
             let named = KeyspaceRoute.namedDatabase(arguments, reach).map { [database, $0] } ?? []
             if reach == .flushAll || named.contains(where: view.diverts) {
-                return .refused(.crossesMove)
+                return .refused(.crossesMigration)
             }
         }
         guard view.diverts(database) else { return .unaffected }
@@ -56,7 +60,7 @@ public enum SourceRoute {
         if case .wait = command.pointee.spread { return .source }
         // The source has run the aggregation.
         if usesCursor(arguments) { return .source }
-        // Subscriptions stay here, and `MoveMember` brings them the source's messages.
+        // Subscriptions stay here, and `MigrationMember` brings them the source's messages.
         if flags.contains(.pubsub) { return flags.mayWrite ? .source : .unaffected }
         switch reach {
         case .thisNode where flags.contains(.managesFunctions):
@@ -83,7 +87,8 @@ public enum SourceRoute {
     }
 
     /// A transaction that depends on a watch at the source goes there even after the switch, in order to fail.
-    private static func route(_ transaction: Transaction, _ session: borrowing Session, _ view: MoveView) -> SourceRoute
+    private static func route(_ transaction: Transaction, _ session: borrowing Session, _ view: MigrationView)
+        -> SourceRoute
     {
         if session.source.isWatching, !view.diverts(session.database) { return .source }
         var database = session.database
@@ -102,17 +107,17 @@ public enum SourceRoute {
             }
         }
         if let refusal { return .refused(refusal) }
-        return !needsSource ? .unaffected : needsThisNode ? .refused(.crossesMove) : .source
+        return !needsSource ? .unaffected : needsThisNode ? .refused(.crossesMigration) : .source
     }
 }
 
 extension CommandError {
-    public static let crossesMove = CommandError.fixed(
+    public static let crossesMigration = CommandError.fixed(
         "ERR While a database moves from Redis, no command or transaction can use it together with another database or with the node's own state"
     )
     static let needsSwitch = CommandError.fixed(
         "ERR This command cannot be forwarded to Redis: finish a2 migrate first")
-    public static let cancelledMove = CommandError.fixed(
+    public static let cancelledMigration = CommandError.fixed(
         "READONLY This database is the stale copy of a cancelled move from Redis: use the old server, or open the copy with REPLICAOF NO ONE"
     )
     public static let switchIsStuck = CommandError.fixed(

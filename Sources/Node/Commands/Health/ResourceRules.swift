@@ -129,7 +129,7 @@ let resourceRules: [FindingRule] = [
     ) { facts in
         let source = facts.node.cluster.source.report
         guard let address = source.order?.address else { return [] }
-        if source.move?.phase.stance == .forwards, !source.progress.linkError.isEmpty {
+        if source.migration?.phase.stance == .forwards, !source.progress.linkError.isEmpty {
             return [Observation(evidence: "it has NO LINK to \(address) for its clients: \(source.progress.linkError)")]
         }
         guard source.failure.isEmpty else {
@@ -147,7 +147,7 @@ let resourceRules: [FindingRule] = [
         nextStep: "a2 migrate ends the move"
     ) { facts in
         let source = facts.node.cluster.source.report
-        guard let order = source.order, source.move == nil else { return [] }
+        guard let order = source.order, source.migration == nil else { return [] }
         return [
             Observation(evidence: "writes are rejected while \(facts.name(of: order.node)) follows \(order.address)")
         ]
@@ -168,10 +168,10 @@ let resourceRules: [FindingRule] = [
         meaning: "A move from a Redis server, or back to it, is under way.", nextStep: "a2 migrate continues the move"
     ) { facts in
         let source = facts.node.cluster.source.report
-        guard let order = source.order, let move = source.move else { return [] }
+        guard let order = source.order, let migration = source.migration else { return [] }
         let name = facts.name(of: order.node)
         let evidence =
-            switch move.phase.stance {
+            switch migration.phase.stance {
             case .forwards: "commands are forwarded to \(order.address) until \(name) switches"
             case .holds: "commands WAIT until \(name) ends the switch with \(order.address)"
             case .serves: "\(name) copies the data back to \(order.address)"

@@ -22,7 +22,7 @@ let migrateCommands: [Command] = [
 private let roundsMax = 4
 
 private struct MigrateOptions {
-    var request = MigrationRequest()
+    var request = KeyMigrationRequest()
     var copies = false
     var replaces = false
 
@@ -53,11 +53,11 @@ private struct MigrateOptions {
 
 @Sendable
 private func migrate(_ call: inout Invocation) throws(CommandError) {
-    let outcome = call.session.migration.take()
+    let outcome = call.session.keyMigration.take()
     var options = try MigrateOptions(call.arguments)
     if let reply = call.session.strong.gathered?.first { return try follow(reply, options.request, &call) }
     var bytes = 0
-    func add(_ key: MigrationRequest.Key) throws(CommandError) {
+    func add(_ key: KeyMigrationRequest.Key) throws(CommandError) {
         bytes += key.command.reduce(0) { $0 + $1.count }
         try call.requireMemory(temporaryBytes: 2 * bytes)
         options.request.keys.append(key)
@@ -92,11 +92,11 @@ private func migrate(_ call: inout Invocation) throws(CommandError) {
 }
 
 /// The command has run at the owner of a strong keyspace, which has replied with a status or with the next round.
-private func follow(_ reply: [UInt8], _ options: MigrationRequest, _ call: inout Invocation) throws(CommandError) {
+private func follow(_ reply: [UInt8], _ options: KeyMigrationRequest, _ call: inout Invocation) throws(CommandError) {
     guard reply.first == UInt8(ascii: "$"), let lineEnd = reply.firstIndex(of: 10) else {
         return reply.withView { call.reply.append(encoded: $0) }
     }
-    guard let round = reply.withView({ MigrationOutcome(decoding: $0.dropFirst(lineEnd + 1)) }) else {
+    guard let round = reply.withView({ KeyMigrationOutcome(decoding: $0.dropFirst(lineEnd + 1)) }) else {
         throw .fixed("ERR the keyspace's owner does not support this command")
     }
     var request = options
@@ -108,17 +108,17 @@ private func follow(_ reply: [UInt8], _ options: MigrationRequest, _ call: inout
 
 extension Invocation {
     /// The command that gives the target the key as it is now.
-    fileprivate func transfer(of name: [UInt8], replacing: Bool) -> MigrationRequest.Key {
+    fileprivate func transfer(of name: [UInt8], replacing: Bool) -> KeyMigrationRequest.Key {
         name.withView { view in
             let key = key(named: view)
             guard let payload = dumpPayload(of: key)?.array else {
-                return MigrationRequest.Key(name: name, version: nil, command: [Array("DEL".utf8), name])
+                return KeyMigrationRequest.Key(name: name, version: nil, command: [Array("DEL".utf8), name])
             }
             let deadline = key.deadlineMilliseconds
             let hash = payload.withView { a2_xxh3_wide($0.start, $0.count, UInt64(bitPattern: deadline ?? 0)) }
             let lifetime = deadline.map { max($0 - nowMilliseconds, 1) } ?? 0
             let words = [Array("RESTORE".utf8), name, Array(String(lifetime).utf8), payload]
-            return MigrationRequest.Key(
+            return KeyMigrationRequest.Key(
                 name: name, version: UInt128(hash.high) << 64 | UInt128(hash.low),
                 command: words + (replacing ? [Array("REPLACE".utf8)] : []))
         }

@@ -240,7 +240,7 @@ struct InfoReport {
             ("pubsubshard_channels", "\(node.listeners.channels.topics(.shardChannel).count)"),
             ("a2_publish_dropped", "\(node.listeners.interest.dropped.load(ordering: .relaxed))"),
             ("latest_fork_usec", "0"), ("total_forks", "0"),
-            ("migrate_cached_sockets", "\(readings.migrationConnections)"),
+            ("migrate_cached_sockets", "\(readings.keyMigrationConnections)"),
             ("slave_expires_tracked_keys", "0"), ("active_defrag_hits", "\(node.memory.arenas.movedBlocks)"),
             ("active_defrag_misses", "0"),
             ("active_defrag_key_hits", "0"), ("active_defrag_key_misses", "0"), ("total_active_defrag_time", "0"),

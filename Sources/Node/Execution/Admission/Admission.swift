@@ -66,7 +66,7 @@ public struct LoopConditions {
     /// The node was loading when the loop read its routes.
     public var wasLoading = false
     /// Nil unless a move from Redis may concern the command.
-    public var move: MoveView?
+    public var migration: MigrationView?
 
     public init() {}
 }
@@ -98,7 +98,9 @@ struct Admission {
                 if let loop, let reason = try call.reasonToWait(loop, declaredRules) { return .wait(reason) }
                 if node.cluster.source.closedDatabases != 0 { try call.checkClosedDatabases(protocolVersion) }
                 var keyspaces = keyspaces
-                if let move = loop?.move, let route = try call.route(during: move, &keyspaces, protocolVersion) {
+                if let migration = loop?.migration,
+                    let route = try call.route(during: migration, &keyspaces, protocolVersion)
+                {
                     return route
                 }
                 if let routes = loop?.routes, !session.pointee.spread.isHosted || session.pointee.spread.isRoutedAgain {
@@ -218,8 +220,8 @@ struct Admission {
         }
         guard flags.contains(.write), isShortOfMemory || !node.admitsPlainly(flags) else { return }
         if !session.pointee.strong.isHosted, let gate = node.shutGate { throw .built(gate.text) }
-        if node.cluster.source.isMoving { try checkScriptDuringMove() }
-        if writesClosedDatabase(command, arguments, in: session.pointee.database) { throw .cancelledMove }
+        if node.cluster.source.isMigrating { try checkScriptDuringMigration() }
+        if writesClosedDatabase(command, arguments, in: session.pointee.database) { throw .cancelledMigration }
         if isShortOfMemory, flags.contains(.denyOutOfMemory) { throw .outOfMemory }
     }
 
@@ -227,11 +229,11 @@ struct Admission {
 
     /// Nil for a command that the cluster runs.
     @inline(never)
-    private func route(during move: MoveView, _ keyspaces: inout KeyspaceMap?, _ protocolVersion: UInt8)
+    private func route(during migration: MigrationView, _ keyspaces: inout KeyspaceMap?, _ protocolVersion: UInt8)
         throws(CommandError) -> Route?
     {
         try checkClient(protocolVersion)
-        let target = SourceRoute(command, arguments, session.pointee, in: move)
+        let target = SourceRoute(command, arguments, session.pointee, in: migration)
         let isBatchOpen = session.pointee.source.isBatchOpen
         switch target {
         case .refused(let error):
@@ -247,8 +249,8 @@ struct Admission {
             // A node that is loading may not know the latest phase.
             if node.isLoading { throw .loading }
             if try joinsTransaction() { return .queue }
-            if move.stance == .holds {
-                if move.isOverdue { throw .switchIsStuck }
+            if migration.stance == .holds {
+                if migration.isOverdue { throw .switchIsStuck }
                 return .wait(.node)
             }
             let hasOtherBatch = session.pointee.spread.isBatchOpen || session.pointee.strong.openKeyspace != nil
@@ -260,9 +262,11 @@ struct Admission {
 
     /// A script of another database must not change the copy.
     @inline(never)
-    private func checkScriptDuringMove() throws(CommandError) {
+    private func checkScriptDuringMigration() throws(CommandError) {
         let written = Self.writtenDatabases(command, arguments, in: session.pointee.database)
-        if written.contains(where: { node.cluster.source.phase(of: $0)?.stance == .forwards }) { throw .crossesMove }
+        if written.contains(where: { node.cluster.source.phase(of: $0)?.stance == .forwards }) {
+            throw .crossesMigration
+        }
     }
 
     /// For a write with a valid arity.
@@ -293,7 +297,7 @@ struct Admission {
         }
         guard isRefused else { return }
         try checkClient(protocolVersion)
-        throw .cancelledMove
+        throw .cancelledMigration
     }
 
     // MARK: Strong keyspaces

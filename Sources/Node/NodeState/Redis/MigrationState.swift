@@ -1,13 +1,13 @@
-/// The replicated state of a move from Redis, or back to it. `MoveCoordinator` writes it, and each `MoveMember` votes.
+/// The replicated state of a move from Redis, or back to it. `MigrationCoordinator` writes it, and each `MigrationMember` votes.
 import A2Base
 import A2Consensus
 
 /// A node's treatment of the commands for the moved databases.
-public enum MoveStance: Sendable {
+public enum MigrationStance: Sendable {
     case forwards, holds, serves
 }
 
-public struct MoveState: Equatable, Sendable {
+public struct MigrationState: Equatable, Sendable {
     public enum Phase: String, Sendable {
         /// The source has the data, and the cluster has a copy.
         case forwarding
@@ -28,7 +28,7 @@ public struct MoveState: Equatable, Sendable {
         /// The decision for the source.
         case returned
 
-        public var stance: MoveStance {
+        public var stance: MigrationStance {
             switch self {
             case .forwarding, .preparing: .forwards
             case .returning: .serves
@@ -91,8 +91,8 @@ extension [KeyspaceDefinition] {
     }
 }
 
-public struct MoveVote: Equatable, Sendable {
-    /// The `MoveState.step` that the member has completed; 0 for none.
+public struct MigrationVote: Equatable, Sendable {
+    /// The `MigrationState.step` that the member has completed; 0 for none.
     public var step: UInt64 = 0
     /// The members that it knows, who have to vote too.
     public var members: [UInt8] = []
@@ -148,7 +148,7 @@ public struct SourcePrimary: Equatable, Sendable {
 }
 
 /// The state that the threads of one node share about a move.
-public struct MoveProgress: Sendable {
+public struct MigrationProgress: Sendable {
     public enum Request: Sendable {
         /// `isForced`: the operator has stopped the source's writers, so it need not be closed. The keys have to equal
         /// their copies once it is.
@@ -169,7 +169,7 @@ public struct MoveProgress: Sendable {
 }
 
 /// The end of the coordinator's latest attempt to switch, in either direction.
-public struct MoveOutcome: Sendable {
+public struct MigrationOutcome: Sendable {
     /// Empty if it has succeeded.
     public var failure = ""
     public var pauseMilliseconds: Int64 = 0

@@ -90,9 +90,9 @@ public struct StoredSource {
         value(of: orderKey).flatMap { SourceOrder(text: $0.slice(0, $0.firstIndex(of: 10) ?? $0.count).string) }
     }
 
-    public var move: MoveState? {
+    public var migration: MigrationState? {
         guard let bytes = value(of: orderKey), let end = bytes.firstIndex(of: 10) else { return nil }
-        return MoveState(decoding: bytes.dropFirst(end + 1))
+        return MigrationState(decoding: bytes.dropFirst(end + 1))
     }
 
     /// The subjects of the orders whose data lives in this cluster now.
@@ -112,11 +112,11 @@ public struct StoredSource {
         if mask == 0 { closedKey.delete() } else { "\(mask)".withBytes { closedKey.set(.bytes($0)) } }
     }
 
-    public func vote(of node: UInt8) -> MoveVote? {
-        "{a2}source-vote-\(node)".withBytes { value(of: key($0)).flatMap(MoveVote.init(decoding:)) }
+    public func vote(of node: UInt8) -> MigrationVote? {
+        "{a2}source-vote-\(node)".withBytes { value(of: key($0)).flatMap(MigrationVote.init(decoding:)) }
     }
 
-    public func store(_ vote: MoveVote, of node: UInt8) {
+    public func store(_ vote: MigrationVote, of node: UInt8) {
         "{a2}source-vote-\(node)".withBytes { name in vote.encoded.withView { key(name).set(.bytes($0)) } }
     }
 
@@ -128,13 +128,13 @@ public struct StoredSource {
     public func store(position: String) { position.withBytes { positionKey.set(.bytes($0)) } }
 
     /// The position survives a change of address, because a promoted replica continues its primary's stream.
-    public func store(_ new: SourceOrder?, move: MoveState? = nil) {
+    public func store(_ new: SourceOrder?, migration: MigrationState? = nil) {
         if new == nil || order == nil { positionKey.delete() }
         guard let new else {
             orderKey.delete()
             return
         }
-        let bytes = Array(new.text.utf8) + (move.map { [10] + $0.encoded } ?? [])
+        let bytes = Array(new.text.utf8) + (migration.map { [10] + $0.encoded } ?? [])
         bytes.withView { orderKey.set(.bytes($0)) }
     }
 }
@@ -169,8 +169,8 @@ public struct ShardProgress: Sendable {
 public struct SourceReport: Sendable {
     public fileprivate(set) var order: SourceOrder?
     /// Nil under REPLICAOF.
-    public fileprivate(set) var move: MoveState?
-    public var progress = MoveProgress()
+    public fileprivate(set) var migration: MigrationState?
+    public var progress = MigrationProgress()
     /// Empty except on the node that follows.
     public var shards: [ShardProgress] = []
     /// Why the follower has stopped for good; empty if it has not.
@@ -184,18 +184,18 @@ public final class SourceStatus: Sendable {
     private let orderID = Atomic<UInt64>(0)
 
     private let changes = Atomic<UInt64>(0)
-    private let moving = Atomic<Bool>(false)
+    private let migrating = Atomic<Bool>(false)
     private let closed = Atomic<UInt32>(0)
     /// The traffic that this node has forwarded.
     public let workload = Guarded(WorkloadSummary())
     public let forwardingClients = Atomic<Int>(0)
     /// It outlives the order, which a switch removes.
-    public let outcome = Guarded(MoveOutcome())
+    public let outcome = Guarded(MigrationOutcome())
 
     public var report: SourceReport { current.withLock { $0 } }
     /// Rises when the order, the state of its move or the source's primaries have changed.
     public var generation: UInt64 { changes.load(ordering: .acquiring) }
-    public var isMoving: Bool { moving.load(ordering: .acquiring) }
+    public var isMigrating: Bool { migrating.load(ordering: .acquiring) }
 
     /// `StoredSource.closedDatabases`, without those that a new order fills.
     public internal(set) var closedDatabases: UInt32 {
@@ -206,9 +206,9 @@ public final class SourceStatus: Sendable {
     public func isClosed(_ database: Int) -> Bool { closedDatabases >> database & 1 == 1 }
 
     /// Nil unless the database is being moved.
-    public func phase(of database: Int) -> MoveState.Phase? {
-        guard isMoving else { return nil }
-        return current.withLock { $0.order?.databases.source(of: database) == nil ? nil : $0.move?.phase }
+    public func phase(of database: Int) -> MigrationState.Phase? {
+        guard isMigrating else { return nil }
+        return current.withLock { $0.order?.databases.source(of: database) == nil ? nil : $0.migration?.phase }
     }
 
     public func publish(_ primaries: [SourcePrimary], of order: SourceOrder) {
@@ -227,15 +227,15 @@ public final class SourceStatus: Sendable {
     }
 
     /// Returns whether anything has changed.
-    func adopt(_ order: SourceOrder?, _ move: MoveState?) -> Bool {
+    func adopt(_ order: SourceOrder?, _ migration: MigrationState?) -> Bool {
         current.withLock { report in
-            if report.order == order, report.move == move { return false }
+            if report.order == order, report.migration == migration { return false }
             if report.order != order { report = SourceReport() }
-            if move == nil { workload.withLock { $0 = WorkloadSummary() } }
+            if migration == nil { workload.withLock { $0 = WorkloadSummary() } }
             report.order = order
-            report.move = move
+            report.migration = migration
             changes.add(1, ordering: .releasing)
-            moving.store(move != nil, ordering: .releasing)
+            migrating.store(migration != nil, ordering: .releasing)
             orderID.store(order?.id ?? 0, ordering: .releasing)
             return true
         }

@@ -6,7 +6,7 @@
 ///     round = number failure count key …        key = name hasVersion(1) version(16) count word …
 import A2Base
 
-public struct MigrationRequest: Sendable {
+public struct KeyMigrationRequest: Sendable {
     public struct Key: Sendable {
         public let name: [UInt8]
         /// A hash of the value and the deadline that were sent; nil for a key that has been deleted.
@@ -37,20 +37,20 @@ public struct MigrationRequest: Sendable {
     public init() {}
 }
 
-public struct MigrationOutcome: Sendable {
+public struct KeyMigrationOutcome: Sendable {
     /// The keys that the target has accepted.
-    public var keys: [MigrationRequest.Key] = []
+    public var keys: [KeyMigrationRequest.Key] = []
     public let round: Int
     /// The error reply.
     public var failure: String?
 
-    public init(of request: MigrationRequest) {
+    public init(of request: KeyMigrationRequest) {
         round = request.round
         failure = request.failure
     }
 }
 
-extension MigrationOutcome {
+extension KeyMigrationOutcome {
     public var encoded: [UInt8] {
         var bytes = ByteBuffer()
         bytes.append(varint: round)
@@ -76,16 +76,16 @@ extension MigrationOutcome {
             let hasVersion = reader.byte() != 0
             let version = reader.littleEndian(UInt128.self)
             let command = (0..<reader.count()).map { _ in reader.lengthPrefixed().array }
-            keys.append(MigrationRequest.Key(name: name, version: hasVersion ? version : nil, command: command))
+            keys.append(KeyMigrationRequest.Key(name: name, version: hasVersion ? version : nil, command: command))
         }
         guard reader.isValid else { return nil }
     }
 }
 
-extension MigrationRequest {
+extension KeyMigrationRequest {
     /// The part that the owner of a strong keyspace contributes.
     public var encodedRound: [UInt8] {
-        var whole = MigrationOutcome(of: self)
+        var whole = KeyMigrationOutcome(of: self)
         whole.keys = keys
         return whole.encoded
     }

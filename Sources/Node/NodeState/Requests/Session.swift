@@ -53,7 +53,7 @@ public struct Session: ~Copyable {
     /// CLIENT CAPA REDIRECT. It only shows in CLIENT LIST: the option `redirect` decides.
     public var acceptsRedirects = false
     /// Set between the two runs of a MIGRATE.
-    public var migration: MigrationOutcome?
+    public var keyMigration: KeyMigrationOutcome?
     /// Commands must take the slow path, for example because of MULTI, a reply mode, a missing AUTH or MONITOR.
     public var needsSlowPath: Bool
     /// The same for a reason other than MULTI.

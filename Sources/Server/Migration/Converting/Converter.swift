@@ -55,7 +55,7 @@ public final class Converter {
     private var entry: KeyspaceCatalog.Entry? {
         node.cluster.keyspaces.contents.catalog[id].flatMap { $0.isOpen ? $0 : nil }
     }
-    private var movePhase: MoveState.Phase? { node.cluster.source.phase(of: definition.database) }
+    private var movePhase: MigrationState.Phase? { node.cluster.source.phase(of: definition.database) }
     private var mayWrite: Bool { node.shutGate == nil && host.mayWrite(SystemClock.wallMilliseconds) }
 
     private func run() {

@@ -1,6 +1,6 @@
 /// The thread that carries out REPLICAOF. For each order it starts a thread per shard of the source, which connects
 /// again after every broken link, and they all end when the order is replaced or one of them cannot continue.
-/// During a move this thread is the node's `MoveMember`, and `MoveCoordinator` starts the following.
+/// During a move this thread is the node's `MigrationMember`, and `MigrationCoordinator` starts the following.
 import A2Base
 import A2Commands
 import A2Execution
@@ -48,8 +48,8 @@ public enum Follower {
                 wakeUp.clear()
                 let report = host.node.cluster.source.report
                 let current = report.order
-                if let order = current, report.move != nil {
-                    MoveMember(host, order, login).run(wakeUp)
+                if let order = current, report.migration != nil {
+                    MigrationMember(host, order, login).run(wakeUp)
                     continue
                 }
                 if current?.node != host.node.id { login.save(for: nil) }
@@ -93,7 +93,8 @@ public enum Follower {
     }
 
     static func follow(_ run: FollowRun, _ wakeUp: WakeUp) {
-        let effect = run.isOfMove ? "forward commands there until the switch" : "reject writes until REPLICAOF NO ONE"
+        let effect =
+            run.isOfMigration ? "forward commands there until the switch" : "reject writes until REPLICAOF NO ONE"
         run.host.notice("following \(run.order.address): all nodes \(effect)")
         run.publish { $0.shards = [ShardProgress(address: run.order.address)] }
         run.host.awaitLoops()
@@ -136,7 +137,7 @@ final class FollowRun: Sendable {
     let host: MigrationHost
     let order: SourceOrder
     let login: SourceLogin
-    let isOfMove: Bool
+    let isOfMigration: Bool
     /// Nil until the source's shards are known.
     fileprivate let positions = Guarded<SourcePositions?>(nil)
     private let hasStopped = Atomic<Bool>(false)
@@ -147,7 +148,7 @@ final class FollowRun: Sendable {
         self.host = host
         self.order = order
         self.login = login
-        isOfMove = host.node.cluster.source.isMoving
+        isOfMigration = host.node.cluster.source.isMigrating
     }
 
     var isCancelled: Bool { cancelled.load(ordering: .relaxed) }
@@ -169,7 +170,7 @@ final class FollowRun: Sendable {
         if hasStopped.exchange(true, ordering: .relaxed) { return }
         publish { $0.failure = reason }
         host.warn(
-            "stopped following \(order.address), and writes are still \(isOfMove ? "forwarded" : "rejected"): \(reason)"
+            "stopped following \(order.address), and writes are still \(isOfMigration ? "forwarded" : "rejected"): \(reason)"
         )
     }
 

@@ -100,17 +100,18 @@ final class ScanFollower {
         _ = try FollowFailure.linking { try subscription.receive() }
         for event in subscription.takePushes().compactMap(KeyspaceEvent.init) {
             if event.name.elementsEqual("evicted".utf8) { reportedEvictions += 1 }
-            if isMoved(event.database), changed.insert(WaitedKey(database: event.database, name: event.key)).inserted {
+            if isMigrated(event.database), changed.insert(WaitedKey(database: event.database, name: event.key)).inserted
+            {
                 changedBytes += event.key.count + 64
             }
         }
         if changedBytes > Self.changedBytesMax { throw .link("the source changes keys faster than they are copied") }
     }
 
-    private func isMoved(_ database: Int) -> Bool { run.order.databases.target(of: database) != nil }
+    private func isMigrated(_ database: Int) -> Bool { run.order.databases.target(of: database) != nil }
 
     private func copyAll(mayBeEmpty: Bool) throws(FollowFailure) {
-        let databases = try FollowFailure.linking { try fetcher.keyCounts() }.filter { isMoved($0.database) }
+        let databases = try FollowFailure.linking { try fetcher.keyCounts() }.filter { isMigrated($0.database) }
         try writer.beginTransfer(keyCount: mayBeEmpty ? nil : databases.reduce(0) { $0 + $1.keys })
         for (database, _) in databases {
             var cursor: String? = "0"

@@ -260,7 +260,7 @@ final class ShardFollower {
 
     /// For a move of single databases. Nil for a command that its handler runs.
     private func applyInPart(_ command: Command.Reference, _ arguments: Arguments, database: Int) -> Outcome? {
-        func isMoved(_ database: Int) -> Bool { run.order.databases.target(of: database) != nil }
+        func isMigrated(_ database: Int) -> Bool { run.order.databases.target(of: database) != nil }
         if command.pointee.flags.contains(.managesFunctions) {
             // The cluster's other libraries must stay.
             if arguments.isWord(1, "flush") { return Outcome() }
@@ -268,16 +268,16 @@ final class ShardFollower {
             return flushes ? Outcome(error: "it would remove this cluster's other libraries") : nil
         }
         if arguments.isWord(0, "swapdb"), let first = arguments[1].canonicalInteger,
-            let second = arguments[2].canonicalInteger, !isMoved(Int(first)), !isMoved(Int(second))
+            let second = arguments[2].canonicalInteger, !isMigrated(Int(first)), !isMigrated(Int(second))
         {
             return Outcome()
         }
         if let other = KeyspaceRoute.namedDatabase(arguments, command.pointee.reach),
-            isMoved(database) || isMoved(other)
+            isMigrated(database) || isMigrated(other)
         {
             return Outcome(error: "it names a database, and only some databases are moved")
         }
-        return command.pointee.hasKeys && !isMoved(database) && !command.pointee.flags.contains(.pubsub)
+        return command.pointee.hasKeys && !isMigrated(database) && !command.pointee.flags.contains(.pubsub)
             ? Outcome() : nil
     }
 
@@ -291,9 +291,9 @@ final class ShardFollower {
         } else if arguments.isWord(0, "replconf") {
             owesAcknowledgement = true
         } else if arguments.isWord(0, "publish"), arguments.count > 1,
-            run.isOfMove || arguments.isWord(1, "__sentinel__:hello")
+            run.isOfMigration || arguments.isWord(1, "__sentinel__:hello")
         {
-            // In a move, each `MoveMember` subscribes by itself.
+            // In a move, each `MigrationMember` subscribes by itself.
             // The source's Sentinels find each other on this channel, which must not reach this cluster's subscribers.
             return Outcome()
         } else if arguments.isWord(0, "flushall") {

@@ -66,7 +66,9 @@ final class ShardWriter {
     private func awaitTurn() throws(FollowFailure) {
         while true {
             guard run.isActive else { throw .cancelled }
-            if !run.isOfMove, let obstacle = node.obstacleToRedisReplication(as: .replica) { throw .stop(obstacle) }
+            if !run.isOfMigration, let obstacle = node.obstacleToRedisReplication(as: .replica) {
+                throw .stop(obstacle)
+            }
             let now = SystemClock.wallMilliseconds
             if try run.host.holdsAllPartitions(), node.systemGate == nil, run.host.mayWrite(now),
                 node.scripts.long.withLock({ $0 == nil })
@@ -168,13 +170,14 @@ final class ShardWriter {
         }
         try awaitTurn()
         if node.cluster.holdings.isSpread, !run.order.isForced { try withdrawOrderIfKeysExist() }
-        if let keyCount, keyCount == 0 || run.isOfMove, !run.order.isForced || position.loadedUnder == run.order.id,
+        if let keyCount, keyCount == 0 || run.isOfMigration,
+            !run.order.isForced || position.loadedUnder == run.order.id,
             hasKeys(moreThan: keyCount == 0 ? 0 : 2 * keyCount + 10)
         {
             throw .stop(
                 "the source has \(keyCount == 0 ? "no" : "only \(keyCount)") keys, perhaps after a restart without its data. "
                     + "The keys here were kept. Run "
-                    + (run.isOfMove
+                    + (run.isOfMigration
                         ? "a2 migrate with --cancel --force and then REPLICAOF NO ONE to use them, or with --force to remove them"
                         : "REPLICAOF NO ONE to use them, or REPLICAOF with FORCE to remove them"))
         }

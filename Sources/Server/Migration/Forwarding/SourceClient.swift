@@ -74,12 +74,12 @@ final class SourceClient {
         }
     }
 
-    func advance(in move: MoveView, primaries: [SourcePrimary], now: Int64) {
+    func advance(in migration: MigrationView, primaries: [SourcePrimary], now: Int64) {
         guard !isIdle, let batch = remote.batch else {
             return sessions = sessions.filter { $0.value.link.failure == nil }
         }
         if case .sent(let calls) = stage {
-            let mustEnd = batch.mayBlock && (batch.interruption != nil || move.stance != .forwards)
+            let mustEnd = batch.mayBlock && (batch.interruption != nil || migration.stance != .forwards)
             guard haveRepliesArrived(unblocks: mustEnd, of: batch, now: now) else { return }
             takeReplies(to: calls, of: batch, now: now)
         } else if case .findingStreamEnds(let call) = stage {
@@ -87,14 +87,16 @@ final class SourceClient {
         }
         stage = .waiting
         if batch.firstPending != nil, batch.interruption == nil {
-            if !move.diverts(batch.context.database) {
+            if !migration.diverts(batch.context.database) {
                 batch.routeAgain(batch.pendingPieces)
-            } else if move.stance == .holds {
+            } else if migration.stance == .holds {
                 patienceStartMilliseconds = now
-                guard move.isOverdue else { return }
+                guard migration.isOverdue else { return }
                 for piece in batch.pendingPieces { batch.fail(piece, with: .switchIsStuck) }
             } else {
-                if now >= retryMilliseconds { start(batch, databases: move.databases, primaries: primaries, now: now) }
+                if now >= retryMilliseconds {
+                    start(batch, databases: migration.databases, primaries: primaries, now: now)
+                }
                 guard batch.firstPending == nil else { return }
             }
         }
@@ -110,7 +112,7 @@ final class SourceClient {
             SourceCall(piece: $0, of: batch, primaries: primaries, usualShard: usualShard, reader: &reader)
         }
         if !databases.isWhole, case let refused = calls.filter({ $0.leavesDatabase(in: batch) }), !refused.isEmpty {
-            return refused.forEach { batch.fail($0.piece, with: .crossesMove) }
+            return refused.forEach { batch.fail($0.piece, with: .crossesMigration) }
         }
         let database = databases.source(of: batch.context.database) ?? 0
         var isReady = true

@@ -8,9 +8,9 @@ import A2Remote
 import Synchronization
 
 public final class SourceDestination: RemoteDestination {
-    /// The `SourceStatus.generation` of `move`.
+    /// The `SourceStatus.generation` of `migration`.
     public private(set) var generation: UInt64 = 0
-    public private(set) var move = MoveView()
+    public private(set) var migration = MigrationView()
     public private(set) var nextTickMilliseconds = Int64.max
     private let node: Node
     private let unblocker: Unblocker
@@ -45,16 +45,16 @@ public final class SourceDestination: RemoteDestination {
         node.cluster.source.forwardingClients.add(change, ordering: .relaxed)
     }
 
-    /// Brings `move` up to date.
-    public func followMove(now: Int64) {
+    /// Brings `migration` up to date.
+    public func adoptMigration(now: Int64) {
         defer {
-            move.isOverdue =
-                move.stance == .holds && now - stanceSinceMilliseconds > node.cluster.keyspaces.timeoutMilliseconds
+            migration.isOverdue =
+                migration.stance == .holds && now - stanceSinceMilliseconds > node.cluster.keyspaces.timeoutMilliseconds
         }
         guard exchange(&generation, with: node.cluster.source.generation) != generation else { return }
         let report = node.cluster.source.report
-        move.databases = report.order?.databases ?? .whole
-        if exchange(&move.stance, with: report.move?.phase.stance ?? .serves) != move.stance {
+        migration.databases = report.order?.databases ?? .whole
+        if exchange(&migration.stance, with: report.migration?.phase.stance ?? .serves) != migration.stance {
             stanceSinceMilliseconds = now
             hasNewStance = true
         }
@@ -100,10 +100,10 @@ public final class SourceDestination: RemoteDestination {
 
     private func advance(_ id: UInt64, now: Int64) {
         if let client = clients[id] {
-            client.advance(in: move, primaries: primaries, now: now)
+            client.advance(in: migration, primaries: primaries, now: now)
             for each in exchange(&client.reports, with: []) { report(each, of: client.remote) }
             if client.needsTicks { ticking.insert(id) }
-            if client.isIdle, move.stance == .serves { clients[id] = nil }
+            if client.isIdle, migration.stance == .serves { clients[id] = nil }
         }
         if unblocker.needsTicks { ticking.insert(0) }
         if !ticking.isEmpty { nextTickMilliseconds = min(nextTickMilliseconds, now + Self.tickMilliseconds) }

@@ -19,7 +19,7 @@ struct SourceDialler: Sendable {
         let endpoint = address.withSourceLogin(node.settings)
         do {
             return try Connection(
-                endpoint, protocolVersion: .two, clientName: node.cluster.source.isMoving ? Self.clientName : nil,
+                endpoint, protocolVersion: .two, clientName: node.cluster.source.isMigrating ? Self.clientName : nil,
                 replyBytesMax: 1 << 32, isGivenUp: isGivenUp)
         } catch {
             // A server that does not know AUTH quotes its arguments.

@@ -21,7 +21,7 @@ struct FinalComparison {
     /// The keys have this cluster's database numbers. Clients are held meanwhile, so it gives up after a time.
     func requireEqual(_ keys: [WaitedKey]) throws {
         if keys.isEmpty { return }
-        let end = SystemClock.monotonicMilliseconds + MoveRecord.pauseMillisecondsMax
+        let end = SystemClock.monotonicMilliseconds + MigrationRecord.pauseMillisecondsMax
         let byDatabase = Dictionary(grouping: keys, by: \.database).sorted { $0.key < $1.key }
         for (shard, server) in zip(source.shards, source.primaries) {
             let fetcher = try KeyFetcher(server.connection)

@@ -1,4 +1,4 @@
-/// Runs a move on the node that follows the source. `MoveState.Phase` lists the steps in both directions.
+/// Runs a move on the node that follows the source. `MigrationState.Phase` lists the steps in both directions.
 ///
 /// Only one side accepts writes at any time. Every member has put on its disk that it holds its clients before the
 /// source is closed, and the decision is on this node's disk before any member continues. After a crash, the stored
@@ -12,17 +12,17 @@ import A2OS
 import A2PeerWire
 import A2Strong
 
-final class MoveCoordinator {
+final class MigrationCoordinator {
     private let host: MigrationHost
     private let node: Node
     private let order: SourceOrder
     private let dialler: SourceDialler
     private let login: SourceLogin
-    private let record: MoveRecord
-    private let keyspaces: MoveKeyspaces
-    private let faults = MoveFaults.injected
+    private let record: MigrationRecord
+    private let keyspaces: MigrationKeyspaces
+    private let faults = MigrationFaults.injected
     private var follower: (run: FollowRun, thread: Thread, wakeUp: WakeUp)?
-    private var outcome = MoveOutcome() {
+    private var outcome = MigrationOutcome() {
         didSet { node.cluster.source.outcome.withLock { [outcome] in $0 = outcome } }
     }
 
@@ -37,11 +37,11 @@ final class MoveCoordinator {
         self.login = login
         node = host.node
         order = dialler.order
-        record = MoveRecord(host, order)
-        keyspaces = MoveKeyspaces(host, databases: order.databases, record: record)
+        record = MigrationRecord(host, order)
+        keyspaces = MigrationKeyspaces(host, databases: order.databases, record: record)
     }
 
-    private var request: MoveProgress.Request? { node.cluster.source.report.progress.request }
+    private var request: MigrationProgress.Request? { node.cluster.source.report.progress.request }
 
     func run() {
         while let phase = try? record.state.phase {
@@ -74,9 +74,9 @@ final class MoveCoordinator {
     private func forward() throws {
         if case .cancel = request {
             let former = try record.state.formerKeyspaces
-            try record.edit { move, visit in
+            try record.edit { migration, visit in
                 visit.storedSource.setClosed(true, order.databases)
-                move = nil
+                migration = nil
             }
             host.notice(
                 "the move from \(order.address) is cancelled, and its copy here rejects writes until REPLICAOF NO ONE")
@@ -94,7 +94,7 @@ final class MoveCoordinator {
         guard case .switchOver(let isForced, let comparedKeys) = request else {
             return MigrationHost.sleep(milliseconds: 20)
         }
-        outcome = MoveOutcome()
+        outcome = MigrationOutcome()
         do { try switchOver(isForced: isForced, comparing: comparedKeys) } catch {
             outcome.failure = "\(error)"
             if try record.state.phase == .forwarding { endRequest() }
@@ -138,7 +138,7 @@ final class MoveCoordinator {
         if faults.contains(.skipsCatchUp) { run.cancel() } else { try finishStream(of: run, source) }
         try FinalComparison(source: source, databases: order.databases, client: record.client).requireEqual(keys)
         try record.enter(.closed, barrier: record.client.versions(of: .all))
-        try record.wait(milliseconds: MoveRecord.pauseMillisecondsMax) {
+        try record.wait(milliseconds: MigrationRecord.pauseMillisecondsMax) {
             try record.votes().obstacle ?? keyspaces.obstacle(to: wanted)
         }
         try record.enter(.switched)
@@ -180,7 +180,7 @@ final class MoveCoordinator {
 
     /// From here on, no restart of the source may start a full transfer, which would delete the copy.
     private func finishStream(of run: FollowRun, _ source: SourceControl) throws {
-        let goals = try catchUp(run, with: source, milliseconds: MoveRecord.pauseMillisecondsMax)
+        let goals = try catchUp(run, with: source, milliseconds: MigrationRecord.pauseMillisecondsMax)
         run.cancel()
         // Waits for a batch that has begun.
         record.client.begin()
@@ -189,16 +189,16 @@ final class MoveCoordinator {
     }
 
     private func finishSwitch() throws {
-        try record.edit { move, visit in
+        try record.edit { migration, visit in
             visit.storedSource.note(order, isSwitched: true)
             visit.storedSource.setClosed(false, order.databases)
-            move = nil
+            migration = nil
         }
         host.notice("switched from \(order.address): this cluster has the data now")
         for text in outcome.warnings { host.warn(text) }
     }
 
-    private func undoSwitch(from phase: MoveState.Phase) throws {
+    private func undoSwitch(from phase: MigrationState.Phase) throws {
         if outcome.failure.isEmpty { outcome.failure = "the node that runs the move has restarted" }
         if phase != .preparing {
             var source = try SourceControl(dialler)
@@ -212,7 +212,7 @@ final class MoveCoordinator {
     // MARK: The way back
 
     private func goBack() throws {
-        outcome = MoveOutcome()
+        outcome = MigrationOutcome()
         try requireAllMembers()
         try record.awaitVotes(milliseconds: 15_000)
         try record.wait {
@@ -233,11 +233,11 @@ final class MoveCoordinator {
 
         let start = SystemClock.monotonicMilliseconds
         // One member may run another's command, so none knows its last write before all have finished.
-        for phase in [MoveState.Phase.draining, .drained] where !faults.contains(.skipsLastWrites) {
+        for phase in [MigrationState.Phase.draining, .drained] where !faults.contains(.skipsLastWrites) {
             try record.enter(phase)
             try record.awaitVotes()
         }
-        try record.wait(milliseconds: MoveRecord.pauseMillisecondsMax) {
+        try record.wait(milliseconds: MigrationRecord.pauseMillisecondsMax) {
             let (votes, obstacle) = try record.votes()
             let isComplete = votes.allSatisfy { $0.versions.isEmpty || record.client.hasPassed($0.versions, in: .all) }
             return isComplete ? obstacle : "this node is behind another member"
@@ -277,7 +277,7 @@ final class MoveCoordinator {
                 return (try? source?.close(isForced: true)) == nil ? "the source does not answer" : nil
             }
         } catch { outcome.warnings = ["\(order.address) does not answer, and may accept writes: let no client use it"] }
-        try record.edit { move, _ in move = nil }
+        try record.edit { migration, _ in migration = nil }
         for text in ["not switched back, and this cluster still has the data: \(reason)"] + outcome.warnings {
             host.warn(text)
         }

@@ -6,29 +6,33 @@ import A2NodeState
 import A2OS
 import A2Strong
 
-final class MoveKeyspaces {
+final class MigrationKeyspaces {
     private final class Replies: Sendable {
         let texts = Guarded<[String]>([])
     }
 
     private let host: MigrationHost
     private let databases: DatabaseMap
-    private let record: MoveRecord
+    private let record: MigrationRecord
     private var replies = Replies()
 
     private static let restorationMillisecondsMax: Int64 = 120_000
     private static let retryMilliseconds = 500
 
-    init(_ host: MigrationHost, databases: DatabaseMap, record: MoveRecord) {
+    init(_ host: MigrationHost, databases: DatabaseMap, record: MigrationRecord) {
         self.host = host
         self.databases = databases
         self.record = record
     }
 
-    private func isMoved(_ definition: KeyspaceDefinition) -> Bool { databases.source(of: definition.database) != nil }
+    private func isMigrated(_ definition: KeyspaceDefinition) -> Bool {
+        databases.source(of: definition.database) != nil
+    }
 
     private var entries: [KeyspaceCatalog.Entry] {
-        host.node.cluster.keyspaces.contents.catalog.entries.filter { $0.isLive && $0.definition.map(isMoved) == true }
+        host.node.cluster.keyspaces.contents.catalog.entries.filter {
+            $0.isLive && $0.definition.map(isMigrated) == true
+        }
     }
 
     /// Drops the keyspaces, and notes them for the switch. Returns whether the follower may start. `mayDrop`: all
@@ -36,11 +40,11 @@ final class MoveKeyspaces {
     func makeRoom(mayDrop: Bool) throws -> Bool {
         let live = entries
         guard live.isEmpty || mayDrop else { return false }
-        let declared = host.node.cluster.keyspaces.contents.declared.filter(isMoved)
-        try record.edit { move, visit in
-            guard let state = move else { return }
+        let declared = host.node.cluster.keyspaces.contents.declared.filter(isMigrated)
+        try record.edit { migration, visit in
+            guard let state = migration else { return }
             let found = live.compactMap(\.definition).filter { !state.wantedKeyspaces.contains(where: $0.isRepeated) }
-            move?.formerKeyspaces = (state.formerKeyspaces + found + declared).outermost
+            migration?.formerKeyspaces = (state.formerKeyspaces + found + declared).outermost
             // A keyspace may have taken keys of the copy, which only a full transfer brings back.
             if !live.isEmpty { visit.storedSource.store(position: "") }
             for entry in live { visit.setCatalogField(KeyspaceCatalog.Field.dropped.name(of: entry.id), to: []) }

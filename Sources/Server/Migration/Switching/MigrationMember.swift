@@ -10,20 +10,20 @@ import A2PeerWire
 import A2RESP
 import A2RESPClient
 
-final class MoveMember {
+final class MigrationMember {
     private let host: MigrationHost
     private let node: Node
     private let order: SourceOrder
     private let login: SourceLogin
     private let client: DirectClient<HostLocking>
     private let dialler: SourceDialler
-    private let faults = MoveFaults.injected
+    private let faults = MigrationFaults.injected
     private var subscription: Connection?
     private var nextSubscriptionMilliseconds: Int64 = 0
     private var pingMilliseconds: Int64 = 0
-    private var stored = MoveVote()
+    private var stored = MigrationVote()
     /// The next vote, which waits until the log is on the disk up to this position.
-    private var pledge: (vote: MoveVote, position: UInt64)?
+    private var pledge: (vote: MigrationVote, position: UInt64)?
 
     private static let retryMilliseconds = 200
     private static let lookupMilliseconds: Int64 = 1000
@@ -45,20 +45,21 @@ final class MoveMember {
         while true {
             wakeUp.clear()
             let report = node.cluster.source.report
-            guard report.order == order, let move = report.move else { break }
+            guard report.order == order, let migration = report.migration else { break }
             locator =
                 locator ?? (try? Thread.start(name: "a2-locator") { [host, dialler] in Self.locate(host, dialler) })
             // A node learns its id when it joins.
             if coordinator == nil, host.isWritable, order.node == node.id {
                 coordinator = try? Thread.start(name: "a2-move") { [host, dialler, login] in
-                    MoveCoordinator(host, dialler, login).run()
+                    MigrationCoordinator(host, dialler, login).run()
                 }
             }
             subscribe(to: report.progress.primaries)
             deliverMessages()
-            if host.isWritable { vote(on: move, report.progress) }
+            if host.isWritable { vote(on: migration, report.progress) }
             var interests = [Readiness(wakeUp.descriptor)] + (subscription.map { [Readiness($0.descriptor)] } ?? [])
-            let pause = stored.step == move.step ? Self.retryMilliseconds : move.phase.stance == .holds ? 1 : 10
+            let pause =
+                stored.step == migration.step ? Self.retryMilliseconds : migration.phase.stance == .holds ? 1 : 10
             _ = Readiness.wait(&interests, timeoutMilliseconds: pause)
         }
         subscription = nil
@@ -149,14 +150,14 @@ final class MoveMember {
     // MARK: Voting
 
     /// A vote follows a sync, so that no crash takes this node back to an earlier phase.
-    private func vote(on move: MoveState, _ progress: MoveProgress) {
+    private func vote(on migration: MigrationState, _ progress: MigrationProgress) {
         var vote = stored
         vote.linkError = progress.linkError
-        if stored.step != move.step, pledge?.vote.step != move.step, isReady(for: move, progress) {
+        if stored.step != migration.step, pledge?.vote.step != migration.step, isReady(for: migration, progress) {
             // The log reports positions of its own writes only, so one has to follow the frames of the peers.
             var next = vote
-            next.step = move.step
-            next.versions = move.phase == .drained ? client.versions(of: node.cluster.holdings.view.own.held) : []
+            next.step = migration.step
+            next.versions = migration.phase == .drained ? client.versions(of: node.cluster.holdings.view.own.held) : []
             store(vote)
             pledge = (next, node.backlog.end)
             if !faults.contains(.votesBeforeSync) { host.keyspaces.requestSync() }
@@ -169,16 +170,17 @@ final class MoveMember {
         if vote != stored { store(vote) }
     }
 
-    private func isReady(for move: MoveState, _ progress: MoveProgress) -> Bool {
+    private func isReady(for migration: MigrationState, _ progress: MigrationProgress) -> Bool {
         let generation = node.cluster.source.generation
-        guard host.followedMoveGeneration() >= generation || faults.contains(.votesBeforeDrain),
-            move.barrier.isEmpty || client.hasPassed(move.barrier, in: node.cluster.holdings.view.own.takingClients)
+        guard host.adoptedMigrationGeneration() >= generation || faults.contains(.votesBeforeDrain),
+            migration.barrier.isEmpty
+                || client.hasPassed(migration.barrier, in: node.cluster.holdings.view.own.takingClients)
         else { return false }
-        switch move.phase {
+        switch migration.phase {
         case .forwarding, .returning: return subscription != nil
         case .preparing:
             let copied = node.cluster.keyspaces.contents.adopting.filter { progress.copiedKeyspaces.contains($0.id) }
-            return move.keyspaces.allSatisfy { wanted in copied.contains { $0.definition.covers(wanted) } }
+            return migration.keyspaces.allSatisfy { wanted in copied.contains { $0.definition.covers(wanted) } }
         case .closed:
             // The reply follows the last message that a member has published there.
             _ = try? subscription?.call("PING", timeoutMilliseconds: 1000)
@@ -189,7 +191,7 @@ final class MoveMember {
         }
     }
 
-    private func store(_ vote: MoveVote) {
+    private func store(_ vote: MigrationVote) {
         stored = vote
         client.setClock(SystemClock.wallMilliseconds)
         client.visit(StoredSource.partition) { $0.storedSource.store(vote, of: node.id) }
@@ -198,16 +200,16 @@ final class MoveMember {
 }
 
 /// See `Mutations`.
-public struct MoveFaults: OptionSet, Sendable {
+public struct MigrationFaults: OptionSet, Sendable {
     public let rawValue: UInt8
 
     public init(rawValue: UInt8) { self.rawValue = rawValue }
 
     /// A member votes while the source still has commands of its clients.
-    public static let votesBeforeDrain = MoveFaults(rawValue: 1 << 0)
-    public static let votesBeforeSync = MoveFaults(rawValue: 1 << 1)
+    public static let votesBeforeDrain = MigrationFaults(rawValue: 1 << 0)
+    public static let votesBeforeSync = MigrationFaults(rawValue: 1 << 1)
     /// The switch does not wait for the end of the source's stream.
-    public static let skipsCatchUp = MoveFaults(rawValue: 1 << 2)
+    public static let skipsCatchUp = MigrationFaults(rawValue: 1 << 2)
     /// The way back does not wait for the last writes of the other members.
-    public static let skipsLastWrites = MoveFaults(rawValue: 1 << 3)
+    public static let skipsLastWrites = MigrationFaults(rawValue: 1 << 3)
 }

@@ -7,7 +7,7 @@ import A2Execution
 import A2NodeState
 import A2OS
 
-struct MoveRecord {
+struct MigrationRecord {
     let client: DirectClient<HostLocking>
     private let host: MigrationHost
     private let order: SourceOrder
@@ -21,11 +21,11 @@ struct MoveRecord {
         client = host.client(replaysPrimary: false)
     }
 
-    var state: MoveState {
+    var state: MigrationState {
         get throws {
             let report = host.node.cluster.source.report
-            guard report.order == order, let move = report.move else { throw FollowFailure.cancelled }
-            return move
+            guard report.order == order, let migration = report.migration else { throw FollowFailure.cancelled }
+            return migration
         }
     }
 
@@ -44,15 +44,15 @@ struct MoveRecord {
     }
 
     /// The writes of `body` are one frame. The move ends if it leaves no state.
-    func edit(_ body: (inout MoveState?, PartitionVisit) -> Void) throws {
+    func edit(_ body: (inout MigrationState?, PartitionVisit) -> Void) throws {
         try wait { host.isWritable ? nil : "this node accepts no writes" }
         client.setClock(SystemClock.wallMilliseconds)
         let isCurrent = client.visit(StoredSource.partition) { visit in
             guard visit.storedSource.order == order else { return false }
             client.openDraft()
-            var move = visit.storedSource.move
-            body(&move, visit)
-            visit.storedSource.store(move == nil ? nil : order, move: move)
+            var migration = visit.storedSource.migration
+            body(&migration, visit)
+            visit.storedSource.store(migration == nil ? nil : order, migration: migration)
             return true
         }
         host.announceWrites()
@@ -61,11 +61,11 @@ struct MoveRecord {
     }
 
     /// Returns once the phase would survive a crash.
-    func enter(_ phase: MoveState.Phase, barrier: [VersionVector] = []) throws {
-        try edit { move, _ in
-            move?.phase = phase
-            move?.step = Entropy.seed | 1
-            move?.barrier = barrier
+    func enter(_ phase: MigrationState.Phase, barrier: [VersionVector] = []) throws {
+        try edit { migration, _ in
+            migration?.phase = phase
+            migration?.step = Entropy.seed | 1
+            migration?.barrier = barrier
         }
         let position = host.node.backlog.end
         host.keyspaces.requestSync()
@@ -73,14 +73,14 @@ struct MoveRecord {
     }
 
     /// The votes so far for the current phase, and why one is missing.
-    func votes() throws -> (votes: [MoveVote], obstacle: String?) {
+    func votes() throws -> (votes: [MigrationVote], obstacle: String?) {
         let step = try state.step
         var needed = host.node.memberNodes
         return client.visit(StoredSource.partition) { visit in
-            var votes: [MoveVote] = []
+            var votes: [MigrationVote] = []
             while votes.count < needed.count {
                 let member = needed[votes.count]
-                let vote = visit.storedSource.vote(of: member) ?? MoveVote()
+                let vote = visit.storedSource.vote(of: member) ?? MigrationVote()
                 guard vote.step == step else {
                     let reason =
                         vote.linkError.isEmpty
@@ -89,7 +89,7 @@ struct MoveRecord {
                 }
                 votes.append(vote)
                 // A member that has just joined may have copied an earlier phase. One that has left never votes.
-                if visit.storedSource.move?.phase.stance == .holds {
+                if visit.storedSource.migration?.phase.stance == .holds {
                     needed += vote.members.filter { !needed.contains($0) }
                 }
             }

@@ -59,7 +59,7 @@ extension EventLoop {
             return false
         }
         switch (route, found) {
-        case (.reject, _): session.pointee.migration = nil
+        case (.reject, _): session.pointee.keyMigration = nil
         case (.run, let found?), (.propose, let found?), (.forward, let found?), (.source, let found?):
             if let hosted {
                 hosted.scriptCalls += executor.monitoredCalls.take() ?? []
@@ -143,8 +143,8 @@ extension EventLoop {
             loop.refusal = connection.pointee.refusal.take()
             if loop.refusal != nil { node.memory.countRefusedWrite() }
             spread.describe(in: &loop)
-            if node.cluster.source.isMoving || connection.session.pointee.source.isInvolved {
-                loop.move = moveView(for: connection.session)
+            if node.cluster.source.isMigrating || connection.session.pointee.source.isInvolved {
+                loop.migration = moveView(for: connection.session)
             }
         }
         let caller = Caller.client(protocolVersion: connection.reply.pointee.protocolVersion, loop)

@@ -62,8 +62,8 @@ extension EventLoop {
             if shared.log?.snapshots.cancel() == true { return reply.pointee.simple("Background saving cancelled") }
             reply.pointee.error("ERR Background saving is currently not in progress or scheduled")
         case .migrate(let request):
-            scheduler.suspend(connection, for: .migration)
-            shared.migrations.start(request, for: connection.session.pointee, on: node, shared.mailboxes[index])
+            scheduler.suspend(connection, for: .keyMigration)
+            shared.keyMigrator.start(request, for: connection.session.pointee, on: node, shared.mailboxes[index])
         case .rewriteConfiguration: shared.requestRewrite(reserveReply(connection))
         }
     }
@@ -102,7 +102,7 @@ extension EventLoop {
             case .replaceListeners(let former, let new): acceptor.replace(former, with: new, poller)
             case .migrated(let client, let outcome):
                 guard let connection = connections[client] else { continue }
-                connection.session.pointee.migration = outcome
+                connection.session.pointee.keyMigration = outcome
                 resume(connection)
             case .fetched(let client): resumeAfterFetch(client)
             case .peersAcknowledged: reviewClients(awaiting: .peersAnswered)

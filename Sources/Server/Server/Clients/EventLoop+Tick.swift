@@ -24,7 +24,7 @@ extension EventLoop {
         if limits.idleSecondsMax > 0 { closeIdle(now) }
         closeUnread()
         if limits.sentinelPort != 0 { announceSentinelSwitch() }
-        if index == 0 { shared.migrations.closeIdle(nowMilliseconds: now) }
+        if index == 0 { shared.keyMigrator.closeIdle(nowMilliseconds: now) }
         endProbation()
         for client in timedClients { connections[client]?.pointee.clientProtocol?.tick(at: now) }
         for client in timedClients where connections[client]?.pointee.clientProtocol?.hasTimedOut(at: now) == true {

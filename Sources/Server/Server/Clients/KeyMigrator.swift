@@ -32,7 +32,7 @@ final class KeyMigrator: Sendable {
     }
 
     func start(
-        _ request: MigrationRequest, for session: borrowing Session, on node: Node, _ mailbox: Mailbox<LoopMessage>
+        _ request: KeyMigrationRequest, for session: borrowing Session, on node: Node, _ mailbox: Mailbox<LoopMessage>
     ) {
         let client = session.place
         let database = session.database
@@ -50,16 +50,16 @@ final class KeyMigrator: Sendable {
             }
         if thread != nil { return }
         running.subtract(1, ordering: .relaxed)
-        var outcome = MigrationOutcome(of: request)
+        var outcome = KeyMigrationOutcome(of: request)
         outcome.failure = "TRYAGAIN too many MIGRATE commands are in progress on this node"
         mailbox.post(.migrated(client, outcome))
     }
 
     /// `ownLines` are the lines of INFO by which a target shows that it has the same data as this node.
-    private func transfer(_ request: MigrationRequest, from database: Int, ownLines: [String], _ settings: Settings)
-        -> MigrationOutcome
+    private func transfer(_ request: KeyMigrationRequest, from database: Int, ownLines: [String], _ settings: Settings)
+        -> KeyMigrationOutcome
     {
-        var outcome = MigrationOutcome(of: request)
+        var outcome = KeyMigrationOutcome(of: request)
         func note(_ failure: String) { outcome.failure = outcome.failure ?? failure }
         do throws(ClientError) {
             let connection = try connect(request, settings)
@@ -94,7 +94,7 @@ final class KeyMigrator: Sendable {
     }
 
     /// A kept connection is used only if it still answers, and its password is still valid.
-    private func connect(_ request: MigrationRequest, _ settings: Settings) throws(ClientError)
+    private func connect(_ request: KeyMigrationRequest, _ settings: Settings) throws(ClientError)
         -> A2RESPClient.Connection
     {
         let credentials = request.credentials

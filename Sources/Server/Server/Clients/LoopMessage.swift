@@ -26,7 +26,7 @@ enum LoopMessage: Sendable {
     /// For the accepting loop, after CONFIG SET has moved the client port.
     case replaceListeners([Int32], with: [Int32])
     /// The target of a client's MIGRATE has answered, or has failed to.
-    case migrated(ClientAddress, MigrationOutcome)
+    case migrated(ClientAddress, KeyMigrationOutcome)
     /// The tier has read the values for which a client waits.
     case fetched(ClientAddress)
     /// Peers have acknowledged more: check the clients that wait for that.

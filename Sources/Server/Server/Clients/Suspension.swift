@@ -14,7 +14,7 @@ enum Suspension {
     /// The command has not started, and the tier is reading its values.
     case coldValues
     /// MIGRATE waits for its target, and then runs again.
-    case migration
+    case keyMigration
     /// A scan of the partitions is in progress.
     case walk(Walk, Transaction)
     /// DEBUG SLEEP.
@@ -52,7 +52,7 @@ enum Suspension {
         switch self {
         case .admission: Traits(isBlocked: true, trigger: .admissionChanged)
         case .thread, .quorum(hasWritten: false): Traits(defersPushes: true)
-        case .migration: Traits()
+        case .keyMigration: Traits()
         case .coldValues: Traits(delaysClose: true)
         case .walk: Traits(defersPushes: true, trigger: .turn)
         case .timer: Traits(isBlocked: true, defersPushes: true)

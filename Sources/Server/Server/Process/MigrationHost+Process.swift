@@ -41,7 +41,7 @@ extension MigrationHost {
                 let client = shared.nextClient.add(1, ordering: .relaxed).oldValue
                 shared.mailboxes[0].post(.adoptReader(descriptor: socket, client: client))
             }, keyspaces: KeyspaceAccess(shared))
-        followedMoveGeneration = {
+        adoptedMigrationGeneration = {
             for mailbox in shared.mailboxes { mailbox.post(.moveChanged) }
             return shared.counters.map { $0.moveGeneration.load(ordering: .acquiring) }.min() ?? 0
         }

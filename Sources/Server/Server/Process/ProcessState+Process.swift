@@ -39,7 +39,7 @@ extension ProcessInterface {
         self.init()
         readings = {
             var readings = ProcessReadings(box.counters, port: box.shared?.bound.withLock { $0?.port } ?? port)
-            readings.migrationConnections = box.shared?.migrations.idleCount ?? 0
+            readings.keyMigrationConnections = box.shared?.keyMigrator.idleCount ?? 0
             readings.peerPort = peerPort
             readings.freePageBytes = memory.freeBytes
             readings.certificate = box.certificate.map { ($0.fingerprint, $0.secondsLeft, $0.lifetimeSeconds) }

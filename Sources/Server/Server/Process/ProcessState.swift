@@ -63,7 +63,7 @@ final class ProcessState: Sendable {
     let certificates: CertificateWatch
     let bound = Guarded<BoundListeners?>(nil)
     let replicationClients = ReplicationClients()
-    let migrations = KeyMigrator()
+    let keyMigrator = KeyMigrator()
     /// Nil without peer-key-file.
     let secrets: SecretControl?
     /// Nil where nothing is kept on disk.

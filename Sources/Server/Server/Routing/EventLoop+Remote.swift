@@ -310,7 +310,7 @@ extension EventLoop {
             let isAffected = keys.contains { key in
                 key.name.withView { map.keyspace(of: $0, database: key.database) } != nil
             }
-            if isAffected, !keyspaces.faults.contains(.leavesWaiters) { move(waiter, of: connection, by: map) }
+            if isAffected, !keyspaces.faults.contains(.leavesWaiters) { migration(waiter, of: connection, by: map) }
             if !waiter.isClaimed { waiterCount += 1 }
         }
         if hasConverted {
@@ -329,7 +329,7 @@ extension EventLoop {
         sendBatch(of: connection, waitedMilliseconds: steadyMilliseconds - waiter.startMilliseconds)
     }
 
-    private func move(_ waiter: Waiter, of connection: UnsafeMutablePointer<Connection>, by map: KeyspaceMap) {
+    private func migration(_ waiter: Waiter, of connection: UnsafeMutablePointer<Connection>, by map: KeyspaceMap) {
         waiter.command.forEach { command, arguments in
             switch KeyspaceRoute.of(command, arguments, connection.session.pointee, in: map) {
             case .keyspace(let keyspace): continueWait(waiter, of: connection, by: .propose(keyspace))

@@ -9,22 +9,22 @@ import Synchronization
 extension EventLoop {
     /// Nil for a command that another node has routed.
     @inline(never)
-    func moveView(for session: UnsafeMutablePointer<Session>) -> MoveView? {
+    func moveView(for session: UnsafeMutablePointer<Session>) -> MigrationView? {
         guard !session.pointee.spread.isHosted || session.pointee.spread.isRoutedAgain else { return nil }
-        source.followMove(now: steadyMilliseconds)
-        return source.move
+        source.adoptMigration(now: steadyMilliseconds)
+        return source.migration
     }
 
     /// Call once a turn, between two commands.
     func stepSource() {
-        source.followMove(now: steadyMilliseconds)
+        source.adoptMigration(now: steadyMilliseconds)
         source.step(poller, now: steadyMilliseconds)
         if source.takeHasNewStance() {
             invalidateAllCaches()
             resumePaused()
         }
         guard source.generation != counters.moveGeneration.load(ordering: .relaxed),
-            source.move.stance == .serves || divertClients(), source.move.stance != .holds || source.isDrained
+            source.migration.stance == .serves || divertClients(), source.migration.stance != .holds || source.isDrained
         else { return }
         counters.moveGeneration.store(source.generation, ordering: .releasing)
     }
@@ -32,18 +32,19 @@ extension EventLoop {
     /// Sends the clients that are blocked in the moved databases to the source. Returns whether the cluster runs no
     /// command for this loop's clients there any more.
     private func divertClients() -> Bool {
-        var isDrained = remote.divert(source.move, now: steadyMilliseconds)
+        var isDrained = remote.divert(source.migration, now: steadyMilliseconds)
         var waiterCount = 0
         for case let connection? in connections.slots {
-            let isMoved =
-                !connection.session.pointee.spread.isHosted && source.move.diverts(connection.session.pointee.database)
+            let isMigrated =
+                !connection.session.pointee.spread.isHosted
+                && source.migration.diverts(connection.session.pointee.database)
             switch connection.pointee.suspension {
             case .keys(let waiter):
-                if isMoved { continueWait(waiter, of: connection, by: .source) }
+                if isMigrated { continueWait(waiter, of: connection, by: .source) }
                 if !waiter.isClaimed { waiterCount += 1 }
-            case .thread, .migration, .walk, .tokens:
+            case .thread, .keyMigration, .walk, .tokens:
                 let flags = connection.pointee.lastCommand?.pointee.flags ?? []
-                if isMoved, flags.mayWrite || flags.contains(.runsTransaction) { isDrained = false }
+                if isMigrated, flags.mayWrite || flags.contains(.runsTransaction) { isDrained = false }
             default: break
             }
         }

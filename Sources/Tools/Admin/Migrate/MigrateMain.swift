@@ -12,7 +12,7 @@ import A2ToolSupport
 
 public enum MigrateMain {
     public static func run(_ arguments: ParsedArguments) -> Int32 {
-        Tool.run(arguments) { tool in try Move(tool).run() }
+        Tool.run(arguments) { tool in try MigrationRun(tool).run() }
     }
 
     /// `import-rdb --follow`: a read-only copy, as with REPLICAOF.
@@ -26,16 +26,16 @@ public enum MigrateMain {
         guard NodeAccess.isNode(try tool.operand(0, "URI")) else {
             throw UsageError("--follow needs a running server, as HOST:PORT or a URI")
         }
-        try Move(tool).followAsReplica()
+        try MigrationRun(tool).followAsReplica()
         tool.note("all nodes reject writes until a2 migrate takes over, or until REPLICAOF NO ONE")
         return ExitStatus.success
     }
 }
 
-private struct Move {
+private struct MigrationRun {
     private let tool: Tool
-    private let source: MoveSource
-    private let target: MoveTarget
+    private let source: MigrationSource
+    private let target: MigrationTarget
 
     private static let poolsShownMax = 50
 
@@ -44,19 +44,19 @@ private struct Move {
         guard actions.count <= 1 else { throw UsageError("give only one of --check, --cancel and --back") }
         _ = try StrongChoice(tool.arguments.values("strong"))
         self.tool = tool
-        source = try MoveSource(tool)
-        target = try MoveTarget(tool)
+        source = try MigrationSource(tool)
+        target = try MigrationTarget(tool)
     }
 
     private func step(_ number: Int, _ text: String) { tool.print("[\(number)/5] \(text)") }
 
     func run() throws -> Int32 {
         if tool.has("check") {
-            return try MoveCheck(try source.connect(tool), into: target, tool).hasObstacles
+            return try MigrationCheck(try source.connect(tool), into: target, tool).hasObstacles
                 ? ExitStatus.negative : ExitStatus.success
         }
         var status = try target.status()
-        if status.phase != nil { try joinRunningMove(status) }
+        if status.phase != nil { try joinRunningMigration(status) }
         if tool.has("cancel") {
             try cancel(status)
             return ExitStatus.success
@@ -68,12 +68,12 @@ private struct Move {
             try forgetLogin()
             tool.print("switched already: the cluster has the data of \(source.order.address)")
         } else {
-            try move(status)
+            try migration(status)
         }
         return ExitStatus.success
     }
 
-    private func joinRunningMove(_ status: MoveStatus) throws {
+    private func joinRunningMigration(_ status: MigrationStatus) throws {
         guard status.subject == source.order.subject || tool.has("force") && !tool.has("cancel") && !tool.has("back")
         else {
             let databases = status["databases"] == "all" ? "" : " with --db \(status["databases"])"
@@ -93,11 +93,11 @@ private struct Move {
         try target.run(source.command("START", options: try StrongChoice(status).options))
     }
 
-    private func move(_ status: MoveStatus) throws {
+    private func migration(_ status: MigrationStatus) throws {
         let server = try source.connect(tool)
         step(1, "check")
         if status["source"].isEmpty, !tool.has("force") { try target.requireEmpty(source.order.databases) }
-        let check = try MoveCheck(server, into: target, tool)
+        let check = try MigrationCheck(server, into: target, tool)
         guard !check.hasObstacles || tool.has("ignore-obstacles") else {
             throw ToolFailure.refused("nothing was changed: remove the obstacles, or add --ignore-obstacles")
         }
@@ -157,7 +157,7 @@ private struct Move {
         tool.print((keyCount > 0 ? "\(keyCount) keys were copied, and " : "") + "the cluster follows every write")
     }
 
-    private func awaitSwitch() throws -> MoveStatus {
+    private func awaitSwitch() throws -> MigrationStatus {
         let end = try target.wait("switching") { !$0.isChanging }
         end.list("warnings").forEach(tool.warn)
         return end
@@ -188,7 +188,7 @@ private struct Move {
         return !clients.isEmpty
     }
 
-    private func cancel(_ status: MoveStatus) throws {
+    private func cancel(_ status: MigrationStatus) throws {
         let count = try target.forwardingClientCount()
         // Under --db, subscribers may belong to the cluster's other applications.
         let hasSubscribers = source.order.databases.isWhole && target.hasSubscribers
@@ -213,7 +213,7 @@ private struct Move {
                 + "until you send it REPLICAOF NO ONE")
     }
 
-    private func goBack(_ status: MoveStatus) throws {
+    private func goBack(_ status: MigrationStatus) throws {
         if status.phase == nil {
             let server = try source.connect(tool)
             guard try !listDirectClients(of: server) else {

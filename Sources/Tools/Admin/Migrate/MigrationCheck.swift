@@ -12,7 +12,7 @@ import A2ToolSupport
 /// The values of --strong.
 struct StrongChoice {
     var keyspaces: [KeyspaceDefinition] = []
-    var proposals = MoveState.Proposals.ask
+    var proposals = MigrationState.Proposals.ask
 
     init(_ values: [String]) throws(UsageError) {
         if values.contains("auto"), values.contains("none") {
@@ -33,9 +33,9 @@ struct StrongChoice {
     }
 
     /// The choice of an earlier run.
-    init(_ status: MoveStatus) throws(UsageError) {
+    init(_ status: MigrationStatus) throws(UsageError) {
         try self.init(status.list("strong"))
-        proposals = MoveState.Proposals(rawValue: status["proposals"]) ?? .ask
+        proposals = MigrationState.Proposals(rawValue: status["proposals"]) ?? .ask
     }
 
     /// For A2.MIGRATION START.
@@ -44,13 +44,13 @@ struct StrongChoice {
     }
 }
 
-struct MoveCheck {
+struct MigrationCheck {
     private(set) var strong: StrongChoice
     private(set) var hasObstacles = false
     private let tool: Tool
     private let source: LiveRedis
-    private let target: MoveTarget
-    private let status: MoveStatus
+    private let target: MigrationTarget
+    private let status: MigrationStatus
 
     private static let watchSecondsDefault = 5
     private static let findingsShownMax = 20
@@ -61,7 +61,7 @@ struct MoveCheck {
     ]
 
     /// Prints what it finds.
-    init(_ source: LiveRedis, into target: MoveTarget, _ tool: Tool) throws {
+    init(_ source: LiveRedis, into target: MigrationTarget, _ tool: Tool) throws {
         self.tool = tool
         self.source = source
         self.target = target

@@ -6,7 +6,7 @@ import A2Options
 import A2RESPClient
 import A2ToolSupport
 
-struct MoveSource {
+struct MigrationSource {
     /// That of a Sentinel if the order has its name.
     let endpoint: Endpoint
     /// With the address that the nodes use.

@@ -9,11 +9,11 @@ import A2RESPClient
 import A2ToolSupport
 
 /// The reply of A2.MIGRATION STATUS.
-struct MoveStatus {
+struct MigrationStatus {
     let reply: ReplyValue
 
     /// Nil unless a move is under way.
-    var phase: MoveState.Phase? { MoveState.Phase(rawValue: self["phase"]) }
+    var phase: MigrationState.Phase? { MigrationState.Phase(rawValue: self["phase"]) }
     var subject: String { "\(self["source"]) \(self["databases"])" }
     /// A switch in either direction, or a cancellation, has not ended.
     var isChanging: Bool { phase != nil && (phase != .forwarding || number("busy") == 1) }
@@ -24,7 +24,7 @@ struct MoveStatus {
     func list(_ name: String) -> [String] { reply[name]?.elements?.compactMap(\.text) ?? [] }
 }
 
-struct MoveTarget {
+struct MigrationTarget {
     let connection: Connection
     let survey: MemberSurvey
     private let tool: Tool
@@ -53,17 +53,17 @@ struct MoveTarget {
         }
     }
 
-    func status() throws -> MoveStatus { MoveStatus(reply: try connection.ask("A2.MIGRATION", "STATUS")) }
+    func status() throws -> MigrationStatus { MigrationStatus(reply: try connection.ask("A2.MIGRATION", "STATUS")) }
 
     /// Of this node, and of the members that are linked to it.
-    func statuses() throws -> [MoveStatus] {
+    func statuses() throws -> [MigrationStatus] {
         let linked = survey.first.peers.filter(\.isConnected).map(\.id)
         return try [status()]
             + others.filter { linked.contains($0.id) }.compactMap { member in
                 try connection.call(
                     "A2.RELAY", "\(member.id)", "2", "A2.MIGRATION", "STATUS", timeoutMilliseconds: 30_000
                 )
-                .elements?.first.map(MoveStatus.init)
+                .elements?.first.map(MigrationStatus.init)
             }
     }
 
@@ -90,7 +90,7 @@ struct MoveTarget {
 
     /// Polls until `isDone`. Fails if the node keeps naming the same obstacle, unless it is copying.
     @discardableResult
-    func wait(_ label: String, until isDone: (MoveStatus) -> Bool) throws -> MoveStatus {
+    func wait(_ label: String, until isDone: (MigrationStatus) -> Bool) throws -> MigrationStatus {
         let progress = Progress(tool, label)
         defer { progress.end() }
         var obstacle = ""
