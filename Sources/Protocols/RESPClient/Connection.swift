@@ -56,7 +56,7 @@ public final class Connection {
         if let pinned = endpoint.security?.pinnedFingerprint, transport.tls?.presentedFingerprint != pinned {
             throw .authentication("\(endpoint) presented another certificate than the expected one")
         }
-        let handshake = Handshake(
+        let handshake = ConnectionSetup(
             wanted: protocolVersion, clientName: clientName, mayBeUnauthenticated: mayBeUnauthenticated,
             deadline: deadline)
         try handshake.run(self)

@@ -2,7 +2,7 @@
 import A2Options
 import A2RESP
 
-struct Handshake {
+struct ConnectionSetup {
     let wanted: Connection.ProtocolVersion
     let clientName: String?
     let mayBeUnauthenticated: Bool

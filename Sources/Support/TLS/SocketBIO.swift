@@ -2,7 +2,7 @@
 import A2COpenSSL
 import A2OS
 
-struct Transport {
+struct SocketBIO {
     let socket: Int32
     var readsSocket = true
     /// The last read of this call was short.
@@ -24,7 +24,7 @@ struct Transport {
     /// A one-byte record takes 30 bytes.
     mutating func noteDecrypted(bytes: Int) { allowanceBytes += 32 * bytes }
 
-    static func wrap(_ transport: UnsafeMutablePointer<Transport>) throws(TLSFailure) -> OpaquePointer {
+    static func wrap(_ transport: UnsafeMutablePointer<SocketBIO>) throws(TLSFailure) -> OpaquePointer {
         let wire = try require(BIO_new(OpaquePointer(bitPattern: methodAddress)), "a TLS session")
         BIO_set_data(wire, transport)
         BIO_set_init(wire, 1)
@@ -55,20 +55,20 @@ struct Transport {
         return -1
     }
 
-    private static func of(_ wire: OpaquePointer?) -> UnsafeMutablePointer<Transport> {
-        BIO_get_data(wire).assumingMemoryBound(to: Transport.self)
+    private static func of(_ wire: OpaquePointer?) -> UnsafeMutablePointer<SocketBIO> {
+        BIO_get_data(wire).assumingMemoryBound(to: SocketBIO.self)
     }
 
     private static let methodAddress: Int = {
         let method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "a2 socket")
         BIO_meth_set_read(method) { wire, bytes, count in
-            bytes.map { Transport.of(wire).pointee.read(wire, $0, Int(count)) } ?? 0
+            bytes.map { SocketBIO.of(wire).pointee.read(wire, $0, Int(count)) } ?? 0
         }
         BIO_meth_set_write(method) { wire, bytes, count in
-            bytes.map { Transport.of(wire).pointee.write(wire, $0, Int(count)) } ?? 0
+            bytes.map { SocketBIO.of(wire).pointee.write(wire, $0, Int(count)) } ?? 0
         }
         BIO_meth_set_ctrl(method) { wire, request, _, _ in
-            request == BIO_CTRL_FLUSH || request == BIO_CTRL_EOF && Transport.of(wire).pointee.hasEnded ? 1 : 0
+            request == BIO_CTRL_FLUSH || request == BIO_CTRL_EOF && SocketBIO.of(wire).pointee.hasEnded ? 1 : 0
         }
         return Int(bitPattern: method)
     }()

@@ -1,6 +1,6 @@
 /// TLS over one non-blocking socket, with the interface of `Socket`. Confined to the socket's thread.
 ///
-/// A request costs one read and one write, as without TLS: OpenSSL reads through `Transport`, which treats a short read
+/// A request costs one read and one write, as without TLS: OpenSSL reads through `SocketBIO`, which treats a short read
 /// as a drained socket. After a short `receive`, no data is pending here or in the socket.
 import A2Base
 import A2COpenSSL
@@ -14,7 +14,7 @@ public final class TLSStream {
     }
 
     private let session: OpaquePointer
-    private let transport: UnsafeMutablePointer<Transport>
+    private let transport: UnsafeMutablePointer<SocketBIO>
     /// The reason the stream failed, or nil.
     public private(set) var failure: String?
 
@@ -22,8 +22,8 @@ public final class TLSStream {
     public init(_ socket: Int32, _ context: TLSContext, _ role: Role) throws(TLSFailure) {
         session = try require(SSL_new(context.handle), "a TLS session")
         transport = .allocate(capacity: 1)
-        transport.initialize(to: Transport(socket: socket))
-        let wire = try Transport.wrap(transport)
+        transport.initialize(to: SocketBIO(socket: socket))
+        let wire = try SocketBIO.wrap(transport)
         SSL_set_bio(session, wire, wire)
         guard case .dialler(let name) = role else {
             SSL_set_accept_state(session)

@@ -41,7 +41,7 @@ public enum BenchMain {
         // Comparing only reads two files, so it needs no signal handling.
         if options.verb == .compare { return try CompareVerb(options: options).run() }
         if let notice = Version.slowBuildNotice { Terminal.printError("a2 bench: warning: this build is \(notice)\n") }
-        let interruption = Interruption()
+        let interruption = StopSignals()
         switch options.verb {
         case .run, .compare:
             var verb = RunVerb(options, interruption)

@@ -15,8 +15,8 @@ import Testing
         let scheduler = Scheduler(counters)
         let connections = (1...UInt64(40)).map {
             UnsafeMutablePointer(
-                allocating: Connection(
-                    descriptor: Connection.noSocket, session: Session(id: $0, isAuthenticated: true), address: "",
+                allocating: ClientConnection(
+                    descriptor: ClientConnection.noSocket, session: Session(id: $0, isAuthenticated: true), address: "",
                     localAddress: "", nowMilliseconds: 0))
         }
         for connection in connections { table.insert(connection) }

@@ -76,7 +76,7 @@ import Testing
         var reading = ViewFixtures.well
         reading.nodes[1].report("disk-low", "only 2K is free", next: "enlarge it")
         #expect(shown(ViewTop(reading: reading)).contains("! disk-low on node-2: only 2K is free. Next: enlarge it"))
-        #expect(ClusterStatus.cells(reading, nil).first == "disk-low on node-2")
+        #expect(PromptStatus.cells(reading, nil).first == "disk-low on node-2")
     }
 
     @Test("A suggested command keeps its blanks when it is read and wrapped")

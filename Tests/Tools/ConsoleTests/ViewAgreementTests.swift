@@ -134,7 +134,7 @@ import Testing
     func status() {
         func text(_ reading: ClusterReading, _ agreements: [Agreement]?) -> String {
             let digests = agreements.map { ClusterWatch.Digests(places: [0, 1, 2], agreements: $0) }
-            return ClusterStatus.cells(reading, digests).joined(separator: ", ")
+            return PromptStatus.cells(reading, digests).joined(separator: ", ")
         }
         #expect(text(ViewFixtures.well, [.equal]) == "3 nodes, lag 212ms, equal")
         #expect(text(ViewFixtures.well, [.equal, .inFlight, .inFlight]) == "3 nodes, lag 212ms, in flight")
@@ -154,9 +154,9 @@ import Testing
         var alone = ViewFixtures.well
         alone.nodes.removeLast(2)
         #expect(text(alone, nil) == "")
-        let cells = ClusterStatus.cells(ViewFixtures.hurt, nil) + ["1 diverged", "lag 212ms"]
-        #expect(ClusterStatus.text(cells, columns: 40) == "node-3 down 12s, 1 diverged, lag 212ms")
-        #expect(ClusterStatus.text(cells, columns: 30) == "node-3 down 12s, 1 diverged")
-        #expect(ClusterStatus.text(cells, columns: 10) == "")
+        let cells = PromptStatus.cells(ViewFixtures.hurt, nil) + ["1 diverged", "lag 212ms"]
+        #expect(PromptStatus.text(cells, columns: 40) == "node-3 down 12s, 1 diverged, lag 212ms")
+        #expect(PromptStatus.text(cells, columns: 30) == "node-3 down 12s, 1 diverged")
+        #expect(PromptStatus.text(cells, columns: 10) == "")
     }
 }

@@ -109,7 +109,7 @@ import Testing
             if command.hasPrefix("HELLO") { return .bytes("%1\r\n+proto\r\n:3\r\n") }
             return .bytes(ViewScriptedNode.bulk("redis_version:7.0.15\r\n"))
         }
-        let status = ClusterStatus([endpoint(node.port)])
+        let status = PromptStatus([endpoint(node.port)])
         #expect(
             poll(forSeconds: 40) {
                 _ = status.turn()

@@ -8,7 +8,7 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-struct HandOver {
+struct FinalDelivery {
     /// The end of the backlog after the last client write.
     let position: UInt64
     let deadlineMilliseconds: Int64
@@ -18,7 +18,7 @@ extension Replicator {
     /// Call once clients can no longer write.
     func startHandOver(_ now: Moment) {
         // A node that is still recovering its own writes has accepted none in this run.
-        handOver = HandOver(
+        handOver = FinalDelivery(
             position: recovery.isAsking ? 0 : node.backlog.end,
             deadlineMilliseconds: now.monotonicMilliseconds + settings.timing.handOverMilliseconds)
         // Peers answer a heartbeat at once.

@@ -52,7 +52,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var flushedBytesInTurn = 0
     var repair = RepairPlan()
     /// Set when the process is about to end.
-    var handOver: HandOver?
+    var handOver: FinalDelivery?
 
     init(
         _ network: PeerNetwork, executor: consuming Executor<Locking>, threads: MergeThreads?, recovered: RecoveredState

@@ -14,18 +14,18 @@ import A2CIntrinsics
 import A2CRDT
 
 /// The writes in the partition that a record's author had observed.
-protocol Observation {
+protocol ObservedWrites {
     func covers(_ dot: Stamp) -> Bool
     /// The cut of the record's frame; nil if this node is writing that frame.
     var frameCut: Stamp? { get }
 }
 
-extension FrameContext: Observation {
+extension FrameContext: ObservedWrites {
     var frameCut: Stamp? { cut }
 }
 
 /// The author has seen everything that is here.
-struct SeenAll: Observation {
+struct SeenAll: ObservedWrites {
     @inline(__always)
     func covers(_ dot: Stamp) -> Bool { true }
 
@@ -39,7 +39,7 @@ extension PlainRecord {
     /// Whether the record, written at `stamp`, leaves nothing of a plain value written at `old`, because its author had
     /// observed it. True if there is no value. This decides for entries and for packed cells.
     @inline(__always)
-    func replaces<Author: Observation>(
+    func replaces<Author: ObservedWrites>(
         _ old: Stamp?, stamp: Stamp, author: borrowing Author, partition: UnsafeMutablePointer<Partition>
     ) -> Bool {
         guard let old else { return true }
@@ -61,7 +61,7 @@ extension KeyHandle {
     ///
     /// `block` optionally holds the record's value; its reference passes to the key.
     @inline(__always)
-    func apply<Author: Observation>(
+    func apply<Author: ObservedWrites>(
         _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?,
         block: CountedBlock? = nil
     ) -> Bool {
@@ -106,7 +106,7 @@ extension KeyHandle {
     // MARK: lifetime marks
 
     @inline(never)
-    private func applyWithLifetime<Author: Observation>(
+    private func applyWithLifetime<Author: ObservedWrites>(
         _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?
     ) -> Bool {
         if record.setsBase { return false }
@@ -129,7 +129,7 @@ extension KeyHandle {
 
     /// SET and DEL of a marked value.
     @inline(never)
-    private func replaceMarked<Author: Observation>(
+    private func replaceMarked<Author: ObservedWrites>(
         _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?, block: CountedBlock?
     ) -> Bool {
         let author = copy author
@@ -211,7 +211,7 @@ extension KeyHandle {
 
     /// The remaining cases: converting a number to a counter, starting a run, and applying resets.
     @inline(never)
-    private func applyToCounter<Author: Observation>(
+    private func applyToCounter<Author: ObservedWrites>(
         _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?, block: CountedBlock?
     ) -> Bool {
         let settleCut = partition.pointee.settleCut
@@ -249,7 +249,7 @@ extension KeyHandle {
     }
 
     /// Loads the entry into a blank counter. Returns false if it cannot be one and this record does not remove it.
-    private func load<Author: Observation>(
+    private func load<Author: ObservedWrites>(
         _ counter: inout CompactCounter, under record: PlainRecord, _ author: borrowing Author,
         _ position: SlotPosition?
     ) -> Bool {

@@ -41,7 +41,7 @@ struct PackedElement {
 
     /// Applies a record written at `written`. Returns false, and changes nothing, if that needs an entry.
     @inline(__always)
-    func apply<Author: Observation>(_ record: PlainRecord, _ written: Stamp, _ author: borrowing Author) -> Bool {
+    func apply<Author: ObservedWrites>(_ record: PlainRecord, _ written: Stamp, _ author: borrowing Author) -> Bool {
         guard record.isSetOrDelete, record.deadline == nil,
             record.replaces(stamp, stamp: written, author: author, partition: partition)
         else {

@@ -57,7 +57,7 @@ public struct SnapshotReader: Sendable {
         self.contents = contents
         self.path = path
         self.header = header
-        var walk = BlockWalk(contents: contents, path: path, offset: headerBytes)
+        var walk = SnapshotBlockWalk(contents: contents, path: path, offset: headerBytes)
         try walk.run(upTo: footerOffset)
         blocks = walk.blocks
         var parts: [Int: Part] = [:]
@@ -73,7 +73,7 @@ public struct SnapshotReader: Sendable {
     }
 
     private static func readFooter(
-        _ walk: BlockWalk, at offset: Int, _ blockCount: Int, _ partitionCount: Int
+        _ walk: SnapshotBlockWalk, at offset: Int, _ blockCount: Int, _ partitionCount: Int
     ) throws(StorageError) -> SnapshotFooter {
         let block = try walk.block(at: offset, index: blockCount, isFooter: true)
         let content = walk.bytes.slice(offset + SnapshotBlock.headBytes, block.length)
@@ -172,7 +172,7 @@ public struct SnapshotReader: Sendable {
 }
 
 /// Iterates over the blocks by their heads.
-private struct BlockWalk {
+private struct SnapshotBlockWalk {
     let contents: FileContents
     let path: String
     var offset: Int

@@ -3,7 +3,7 @@ import A2Base
 import A2Keyspace
 import A2NodeState
 
-struct KeyspaceSurvey {
+struct KeyspaceCensus {
     struct Database {
         var keys = 0
         var volatileKeys = 0
@@ -50,15 +50,15 @@ struct KeyspaceSurvey {
 
 final class SurveyWalk: Walk {
     private let node: Node
-    private var survey: KeyspaceSurvey
-    private let reply: (inout Invocation, KeyspaceSurvey) -> Void
+    private var survey: KeyspaceCensus
+    private let reply: (inout Invocation, KeyspaceCensus) -> Void
 
     /// `reply` is called after all partitions have been visited.
-    init(_ node: Node, reply: @escaping (inout Invocation, KeyspaceSurvey) -> Void) {
+    init(_ node: Node, reply: @escaping (inout Invocation, KeyspaceCensus) -> Void) {
         self.node = node
         self.reply = reply
-        survey = KeyspaceSurvey(
-            databases: Array(repeating: KeyspaceSurvey.Database(), count: node.clientDatabaseCount))
+        survey = KeyspaceCensus(
+            databases: Array(repeating: KeyspaceCensus.Database(), count: node.clientDatabaseCount))
         for report in KeyspaceReport.all(on: node) where report.keyspace.definition.database < survey.databases.count {
             survey.databases[report.keyspace.definition.database].keys += report.summary.keys
             survey.databases[report.keyspace.definition.database].volatileKeys += report.summary.volatileKeys

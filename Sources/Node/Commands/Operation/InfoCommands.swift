@@ -78,12 +78,12 @@ struct InfoReport {
     let readings: ProcessReadings
     let baseline: ProcessReadings
     let counts: LoopCounts.Values
-    let survey: KeyspaceSurvey
+    let survey: KeyspaceCensus
     let cluster: ClusterReport
     let nowMilliseconds: Int64
     let nowMicroseconds: Int64
 
-    init(_ call: borrowing Invocation, _ survey: KeyspaceSurvey) {
+    init(_ call: borrowing Invocation, _ survey: KeyspaceCensus) {
         self.survey = survey
         node = call.node
         cluster = call.node.cluster.withLock { $0 }

@@ -38,7 +38,7 @@ struct Batch: ~Copyable {
     deinit { prepared.deallocate() }
 
     /// Executes the connection's complete requests, until there are no more or one has to wait.
-    borrowing func execute(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
+    borrowing func execute(_ connection: UnsafeMutablePointer<ClientConnection>, _ loop: EventLoop) {
         while !connection.pointee.isSuspended, !connection.pointee.closesAfterReply {
             if loop.mustSendFirst(connection) {
                 connection.pointee.isBackpressured = true
@@ -65,8 +65,10 @@ struct Batch: ~Copyable {
             case .full: continue
             case .incomplete:
                 loop.checkUnfinished(connection)
-                if connection.pointee.query.isEmpty, connection.pointee.query.capacity > 4 * Connection.queryBytesKept {
-                    connection.pointee.query.shrink(to: Connection.queryBytesKept)
+                if connection.pointee.query.isEmpty,
+                    connection.pointee.query.capacity > 4 * ClientConnection.queryBytesKept
+                {
+                    connection.pointee.query.shrink(to: ClientConnection.queryBytesKept)
                 }
                 return
             case .failure(let failure):
@@ -80,7 +82,7 @@ struct Batch: ~Copyable {
         }
     }
 
-    private borrowing func startBlock(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) -> Bool {
+    private borrowing func startBlock(_ connection: UnsafeMutablePointer<ClientConnection>, _ loop: EventLoop) -> Bool {
         let outcome = connection.pointee.parser.next(
             connection.pointee.query.view, into: &connection.pointee.arguments, limits: loop.parserLimits)
         guard case .largeBulk(let length, let payloadOffset, let available) = outcome else {
@@ -92,7 +94,7 @@ struct Batch: ~Copyable {
 
     @inline(__always)
     private borrowing func parse(
-        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        _ connection: UnsafeMutablePointer<ClientConnection>, _ loop: EventLoop
     ) -> (count: Int, stop: Stop) {
         let view = connection.pointee.query.view
         let table = CommandTable.shared
@@ -120,7 +122,7 @@ struct Batch: ~Copyable {
     @inline(__always)
     private borrowing func prepare(
         _ index: Int, range: Range<Int>, end: Int, view: ByteView,
-        connection: UnsafeMutablePointer<Connection>, table: CommandTable, node: Node
+        connection: UnsafeMutablePointer<ClientConnection>, table: CommandTable, node: Node
     ) {
         let range0 = connection.pointee.arguments[range.lowerBound]
         let name =
@@ -163,7 +165,7 @@ struct Batch: ~Copyable {
     /// Commands on one key may name elements of a large collection, each with cache misses of its own.
     @inline(never)
     private borrowing func prefetchElements(
-        _ count: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        _ count: Int, _ connection: UnsafeMutablePointer<ClientConnection>, _ loop: EventLoop
     ) {
         var hashes = InlineArray<32, UInt64>(repeating: 0)
         var end = 0
@@ -189,7 +191,9 @@ struct Batch: ~Copyable {
     }
 
     @inline(__always)
-    private borrowing func arguments(of item: Prepared, _ connection: UnsafeMutablePointer<Connection>) -> Arguments {
+    private borrowing func arguments(of item: Prepared, _ connection: UnsafeMutablePointer<ClientConnection>)
+        -> Arguments
+    {
         Arguments(
             ranges: connection.pointee.arguments.pointer(at: item.firstArgument), count: item.argumentCount,
             buffer: connection.pointee.query.view.start, side: connection.pointee.arguments.sideStart,
@@ -211,7 +215,7 @@ struct Batch: ~Copyable {
     /// The fast path for MULTI, EXEC and the commands between them. Returns false if it does not apply.
     @inline(__always)
     private borrowing func runInTransaction(
-        _ item: Prepared, arguments: Arguments, connection: UnsafeMutablePointer<Connection>, loop: EventLoop
+        _ item: Prepared, arguments: Arguments, connection: UnsafeMutablePointer<ClientConnection>, loop: EventLoop
     ) -> Bool {
         guard let command = item.command, item.partition >= 0 || command.pointee.flags.contains(.notQueued),
             let effect = loop.executor.followPlainTransaction(
@@ -227,7 +231,8 @@ struct Batch: ~Copyable {
     /// The slow path, and the command's cost for `CommandLog`.
     @inline(never)
     private borrowing func runMeasured(
-        _ found: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<Connection>, loop: EventLoop
+        _ found: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<ClientConnection>,
+        loop: EventLoop
     ) -> Bool {
         let bytes = connection.pointee.unsentBytes
         let start = SystemClock.monotonicNanoseconds
@@ -243,7 +248,7 @@ struct Batch: ~Copyable {
     /// Lets the rest of the batch share a quorum's catch-up.
     @inline(never)
     private borrowing func announce(
-        _ rest: Range<Int>, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        _ rest: Range<Int>, _ connection: UnsafeMutablePointer<ClientConnection>, _ loop: EventLoop
     ) {
         guard let quorum = connection.pointee.quorum, quorum.isAboutToAsk else { return }
         for index in rest {
@@ -261,7 +266,7 @@ struct Batch: ~Copyable {
     /// Lets the rest of the batch share a wait for the tier.
     @inline(never)
     private borrowing func addColdKeys(
-        of rest: Range<Int>, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+        of rest: Range<Int>, _ connection: UnsafeMutablePointer<ClientConnection>, _ loop: EventLoop
     ) {
         for index in rest {
             guard let found = prepared[index].command else { continue }
@@ -271,7 +276,7 @@ struct Batch: ~Copyable {
     }
 
     @inline(__always)
-    private borrowing func run(count: Int, connection: UnsafeMutablePointer<Connection>, loop: EventLoop) {
+    private borrowing func run(count: Int, connection: UnsafeMutablePointer<ClientConnection>, loop: EventLoop) {
         let session = connection.session
         let reply = connection.reply
         let unmeasuredBytesMax = loop.node.statistics.commandLog.unmeasuredBytesMax.load(ordering: .relaxed)

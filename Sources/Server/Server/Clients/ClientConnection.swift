@@ -10,7 +10,7 @@ import A2Remote
 import A2TLS
 import Synchronization
 
-struct Connection: ~Copyable {
+struct ClientConnection: ~Copyable {
     /// `noSocket` for a `SocketlessClient`.
     let descriptor: Int32
     /// In the loop's `ConnectionTable`; negative until it is there.
@@ -216,7 +216,7 @@ struct Connection: ~Copyable {
     var memoryBytes: Int {
         let buffers = query.capacity + reply.pointee.buffer.capacity + arguments.memoryBytes + blocks.bytes
         let layers = (clientProtocol?.memoryBytes ?? 0) + (quorum?.reply.count ?? 0) + coldReads.bytes
-        return buffers + layers + (session.pointee.transaction?.queuedBytes ?? 0) + MemoryLayout<Connection>.size
+        return buffers + layers + (session.pointee.transaction?.queuedBytes ?? 0) + MemoryLayout<ClientConnection>.size
     }
 
     /// `memoryBytes` if that is more than is normal for any client, otherwise 0.
@@ -238,8 +238,8 @@ struct Connection: ~Copyable {
 
 /// Shorthands, and the only form that compiles under ThreadSanitizer, where the compiler crashes on a mutation through
 /// a stored pointer of a noncopyable struct.
-extension UnsafeMutablePointer<Connection> {
-    init(allocating connection: consuming Connection) {
+extension UnsafeMutablePointer<ClientConnection> {
+    init(allocating connection: consuming ClientConnection) {
         self = .allocate(capacity: 1)
         initialize(to: connection)
     }

@@ -5,7 +5,7 @@ import A2NodeState
 import A2PeerWire
 import A2RESP
 
-extension Connection {
+extension ClientConnection {
     func matches(_ filter: ClientFilter, asker: UInt64, nowMilliseconds: Int64) -> Bool {
         // Such a connection is closed at the end of this turn.
         if closesAfterReply, !output.pointee.hasOutput { return false }

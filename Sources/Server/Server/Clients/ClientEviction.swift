@@ -42,7 +42,7 @@ struct ClientEviction {
         return shared.counters.reduce(0) { $0 + $1.chargedBytes.load(ordering: .relaxed) } > bytesMax
     }
 
-    mutating func charge(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>?) {
+    mutating func charge(_ slot: Int, _ connection: UnsafeMutablePointer<ClientConnection>?) {
         if slot >= charges.count { charges += repeatElement(0, count: slot + 1 - charges.count) }
         let bytes = connection.map { $0.pointee.isInLoginPool ? 0 : $0.pointee.chargedBytes } ?? 0
         totalBytes += bytes - exchange(&charges[slot], with: bytes)
@@ -60,7 +60,7 @@ struct ClientEviction {
     }
 }
 
-extension Connection {
+extension ClientConnection {
     /// Beyond `memoryBytes`: the stored values that unsent replies keep alive, and what the client has registered.
     var chargedBytes: Int {
         let shared = max(reply.pointee.outputBytes - reply.pointee.buffer.count, 0)

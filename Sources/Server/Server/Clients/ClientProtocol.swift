@@ -56,7 +56,7 @@ extension ClientProtocol {
 
 extension EventLoop {
     /// The counterpart of `Batch.execute`.
-    func execute(_ work: ProtocolWork, _ connection: UnsafeMutablePointer<Connection>) {
+    func execute(_ work: ProtocolWork, _ connection: UnsafeMutablePointer<ClientConnection>) {
         switch work {
         case .commands(let clientProtocol):
             executeDecoded(clientProtocol, connection)
@@ -70,7 +70,9 @@ extension EventLoop {
         }
     }
 
-    private func executeDecoded(_ clientProtocol: some ClientProtocol, _ connection: UnsafeMutablePointer<Connection>) {
+    private func executeDecoded(
+        _ clientProtocol: some ClientProtocol, _ connection: UnsafeMutablePointer<ClientConnection>
+    ) {
         while !connection.pointee.isSuspended {
             guard clientProtocol.encode(&connection.reply.pointee) else { return connection.pointee.abort() }
             guard !connection.pointee.closesAfterReply, !connection.output.pointee.hasOutput else { break }
@@ -85,7 +87,7 @@ extension EventLoop {
         }
         if clientProtocol.hasEnded { connection.pointee.closesAfterReply = true }
         connection.pointee.isBackpressured = connection.output.pointee.hasOutput
-        connection.pointee.query.shrink(to: 2 * Connection.queryBytesKept)
+        connection.pointee.query.shrink(to: 2 * ClientConnection.queryBytesKept)
         connection.pointee.queryBytesMax = clientProtocol.inputBytesMax
         scheduler.continueReading(connection)
     }

@@ -46,7 +46,7 @@ final class ClientQuery: Sendable {
     func answer(for links: ReplicationClients, nowMilliseconds now: Int64) -> Answer {
         var answer = Answer()
         for link in links.all {
-            let connection = Connection(describing: link)
+            let connection = ClientConnection(describing: link)
             switch question {
             case .list(let filter) where connection.matches(filter, asker: reply.client.client, nowMilliseconds: now):
                 answer.lines.append((link.id, connection.listLine(nowMilliseconds: now)))
@@ -73,7 +73,7 @@ final class ClientQuery: Sendable {
 }
 
 extension EventLoop {
-    func ask(_ question: ClientQuery.Question, _ connection: UnsafeMutablePointer<Connection>) {
+    func ask(_ question: ClientQuery.Question, _ connection: UnsafeMutablePointer<ClientConnection>) {
         let query = ClientQuery(question, reply: reserveReply(connection), loopCount: shared.mailboxes.count)
         for mailbox in shared.mailboxes { mailbox.post(.query(query)) }
     }

@@ -19,7 +19,7 @@ struct ClientWarnings {
 
     /// `limit` is nil for the fixed limit of unauthenticated clients.
     mutating func noteClosed(
-        _ connection: UnsafeMutablePointer<Connection>, _ reason: StaticString, bytes: Int, limit: Option?
+        _ connection: UnsafeMutablePointer<ClientConnection>, _ reason: StaticString, bytes: Int, limit: Option?
     ) {
         guard let suppressed = closed.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
         logger.warning(
@@ -30,13 +30,13 @@ struct ClientWarnings {
             ])
     }
 
-    mutating func noteUnread(_ connection: UnsafeMutablePointer<Connection>) {
+    mutating func noteUnread(_ connection: UnsafeMutablePointer<ClientConnection>) {
         noteClosed(
             connection, "it does not read its replies", bytes: connection.pointee.unsentBytes,
             limit: connection.session.pointee.hasNeverAuthenticated ? nil : .clientOutputBufferLimit)
     }
 
-    mutating func noteClosedBeforeLogin(_ connection: UnsafeMutablePointer<Connection>, reason: String) {
+    mutating func noteClosedBeforeLogin(_ connection: UnsafeMutablePointer<ClientConnection>, reason: String) {
         guard let suppressed = logins.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
         logger.warning(
             "client closed before it logged in: check its password, or block its address if it is unknown",
@@ -56,7 +56,7 @@ struct ClientWarnings {
             ])
     }
 
-    mutating func notePassword(from connection: UnsafeMutablePointer<Connection>) {
+    mutating func notePassword(from connection: UnsafeMutablePointer<ClientConnection>) {
         guard !connection.session.pointee.isEncrypted, !connection.session.pointee.isLocal,
             plainPasswords.note(nowMilliseconds: SystemClock.monotonicMilliseconds) != nil
         else { return }

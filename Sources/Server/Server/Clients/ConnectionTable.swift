@@ -5,7 +5,7 @@ import A2Commands
 import A2NodeState
 
 struct ConnectionTable: ~Copyable {
-    private(set) var slots: [UnsafeMutablePointer<Connection>?] = []
+    private(set) var slots: [UnsafeMutablePointer<ClientConnection>?] = []
     private var freeSlots: [Int] = []
     private(set) var count = 0
     private(set) var socketCount = 0
@@ -13,7 +13,7 @@ struct ConnectionTable: ~Copyable {
     private static let slotBits: UInt64 = 24
 
     /// The table owns the connection from then on.
-    mutating func insert(_ place: UnsafeMutablePointer<Connection>) {
+    mutating func insert(_ place: UnsafeMutablePointer<ClientConnection>) {
         let slot = freeSlots.popLast() ?? slots.count
         if slot == slots.count { slots.append(nil) }
         place.pointee.slot = slot
@@ -33,12 +33,12 @@ struct ConnectionTable: ~Copyable {
     }
 
     @inline(__always)
-    subscript(slot: Int) -> UnsafeMutablePointer<Connection>? {
+    subscript(slot: Int) -> UnsafeMutablePointer<ClientConnection>? {
         slot < slots.count ? slots[slot] : nil
     }
 
     /// Nil if the client has disconnected.
-    subscript(address: ClientAddress) -> UnsafeMutablePointer<Connection>? {
+    subscript(address: ClientAddress) -> UnsafeMutablePointer<ClientConnection>? {
         self[address.slot].flatMap { $0.session.pointee.id == address.client ? $0 : nil }
     }
 

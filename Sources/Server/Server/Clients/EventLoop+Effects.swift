@@ -19,7 +19,7 @@ extension EventLoop {
 
     /// Routes one command and follows the route. False when the command has to wait, and has not run.
     func runSlowPath(
-        _ found: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
+        _ found: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
         let session = connection.session
         let reply = connection.reply
@@ -88,7 +88,7 @@ extension EventLoop {
 
     /// Returns false unless the client is connected to the Sentinel port.
     private func answersAsSentinel(
-        _ found: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
+        _ found: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
         guard let sentinel = connection.pointee.sentinel else { return false }
         let now = executor.context.pointee.nowMilliseconds
@@ -98,7 +98,8 @@ extension EventLoop {
 
     /// Nil if the command has to wait for other copies, and be routed again.
     private func followQuorum(
-        _ route: Route, command: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
+        _ route: Route, command: Command.Reference?, arguments: Arguments,
+        connection: UnsafeMutablePointer<ClientConnection>
     ) -> Route? {
         let quorum = connection.pointee.quorum ?? QuorumClient(connection, scheduler: scheduler, shared: shared)
         connection.pointee.quorum = quorum
@@ -110,7 +111,8 @@ extension EventLoop {
     /// Whether the command has to wait, and be routed again later.
     @inline(__always)
     private func defers(
-        _ route: Route, command: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
+        _ route: Route, command: Command.Reference?, arguments: Arguments,
+        connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
         switch (route, command) {
         case (.wait, _) where remote.isBatchOpen: sendBatch(of: connection)
@@ -128,7 +130,7 @@ extension EventLoop {
 
     /// A command that is repeated has been accepted before, so it keeps waiting where a new one gets BUSY.
     func route(
-        _ command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>,
+        _ command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>,
         isRepeated: Bool = false
     ) -> Route {
         var loop = LoopConditions()
@@ -156,7 +158,7 @@ extension EventLoop {
 
     /// CLIENT REPLY OFF and SKIP: discards the command's reply.
     private func suppressReply(
-        since mark: ReplyWriter.Mark, _ before: Session.ReplyMode, _ connection: UnsafeMutablePointer<Connection>
+        since mark: ReplyWriter.Mark, _ before: Session.ReplyMode, _ connection: UnsafeMutablePointer<ClientConnection>
     ) {
         let session = connection.session
         let after = session.pointee.replyMode
@@ -170,7 +172,8 @@ extension EventLoop {
     }
 
     func carryOut(
-        _ effect: Effect, command: Command.Reference, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
+        _ effect: Effect, command: Command.Reference, arguments: Arguments,
+        connection: UnsafeMutablePointer<ClientConnection>
     ) {
         switch effect {
         case .none, .exec, .watch, .unwatch, .rollBack: break
@@ -193,7 +196,8 @@ extension EventLoop {
 
     /// Small scans finish at once; the others keep their arguments and continue between turns.
     private func start(
-        _ walk: Walk, command: Command.Reference, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
+        _ walk: Walk, command: Command.Reference, arguments: Arguments,
+        connection: UnsafeMutablePointer<ClientConnection>
     ) {
         if advance(walk, of: connection) {
             executor.finishWalk(
@@ -204,7 +208,7 @@ extension EventLoop {
     }
 
     /// One slice of at most a millisecond. Returns whether the walk is done.
-    private func advance(_ walk: Walk, of connection: UnsafeMutablePointer<Connection>) -> Bool {
+    private func advance(_ walk: Walk, of connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         let deadline = monotonicMicroseconds + 800
         repeat {
             if executor.stepWalk(walk, bucketsMax: Executor<PartitionLocks>.walkBucketsMax) { return true }
@@ -223,7 +227,7 @@ extension EventLoop {
         executeReady()
     }
 
-    func continueWalk(_ walk: Walk, of kept: Transaction, _ connection: UnsafeMutablePointer<Connection>) {
+    func continueWalk(_ walk: Walk, of kept: Transaction, _ connection: UnsafeMutablePointer<ClientConnection>) {
         if waitsForDisk, kept.hasWrites { return }
         if walk.fetch?.isComplete == false { return }
         if let next = walk.partition, executor.reserved.contains(next), !walk.passParked() { return }

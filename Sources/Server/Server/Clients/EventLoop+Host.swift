@@ -13,7 +13,7 @@ import Synchronization
 extension EventLoop {
     var monotonicMicroseconds: Int64 { SystemClock.monotonicNanoseconds / 1000 }
 
-    func serve(_ request: HostRequest, _ connection: UnsafeMutablePointer<Connection>) {
+    func serve(_ request: HostRequest, _ connection: UnsafeMutablePointer<ClientConnection>) {
         let reply = connection.reply
         switch request {
         case .clientList(let filter): ask(.list(filter), connection)
@@ -68,7 +68,7 @@ extension EventLoop {
         }
     }
 
-    private func shutdown(_ mode: ShutdownMode, _ connection: UnsafeMutablePointer<Connection>) {
+    private func shutdown(_ mode: ShutdownMode, _ connection: UnsafeMutablePointer<ClientConnection>) {
         // A shutdown in progress accepts no commands, so there is never one to abort.
         if mode.isAbort {
             connection.reply.pointee.error("ERR No shutdown in progress.")

@@ -33,7 +33,7 @@ extension EventLoop {
 
     /// A waiting client's input stays in the socket, as backpressure.
     @inline(__always)
-    private func leavesInput(of connection: UnsafeMutablePointer<Connection>) -> Bool {
+    private func leavesInput(of connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         connection.pointee.isAwaitingSync || connection.pointee.query.count >= connection.pointee.queryBytesMax
             || connection.pointee.isSuspended && connection.pointee.query.count > Self.turnBytesMax
                 && !connection.pointee.isBackpressured
@@ -42,7 +42,7 @@ extension EventLoop {
     /// Reads until the socket is drained or the connection's share of the turn is used up. With `firstResult`, a batch
     /// has made the first read.
     @inline(__always)
-    func receive(_ connection: UnsafeMutablePointer<Connection>, firstResult: Int? = nil) {
+    func receive(_ connection: UnsafeMutablePointer<ClientConnection>, firstResult: Int? = nil) {
         if connection.pointee.handshake != nil { return }
         var firstResult = firstResult
         if firstResult == nil, leavesInput(of: connection) {
@@ -81,13 +81,13 @@ extension EventLoop {
     }
 
     @inline(__always)
-    private func reserveQuery(_ connection: UnsafeMutablePointer<Connection>) -> Int {
-        connection.pointee.query.reserve(Connection.receiveBytesMin)
+    private func reserveQuery(_ connection: UnsafeMutablePointer<ClientConnection>) -> Int {
+        connection.pointee.query.reserve(ClientConnection.receiveBytesMin)
         return min(connection.pointee.query.writableCount, Self.turnBytesMax)
     }
 
     @inline(__always)
-    private func receiveIntoQuery(_ connection: UnsafeMutablePointer<Connection>, result: Int?) -> (
+    private func receiveIntoQuery(_ connection: UnsafeMutablePointer<ClientConnection>, result: Int?) -> (
         got: Int, wanted: Int
     ) {
         let wanted = reserveQuery(connection)
@@ -97,7 +97,7 @@ extension EventLoop {
     }
 
     /// The peer has closed its side, or the connection broke. What it sent before is still executed.
-    private func end(_ connection: UnsafeMutablePointer<Connection>, _ result: Int) {
+    private func end(_ connection: UnsafeMutablePointer<ClientConnection>, _ result: Int) {
         connection.pointee.hasEnded = true
         // The awaited event may never happen, and the client would not read the reply.
         abandonWait(connection)

@@ -39,14 +39,14 @@ extension EventLoop {
     /// gigabytes, so the loop buffers whichever is smaller, the requests or the replies. It keeps reading meanwhile,
     /// because many clients send a whole pipeline before they read.
     @inline(__always)
-    func mustSendFirst(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
+    func mustSendFirst(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         let waiting = connection.pointee.unsentBytes
         return waiting > Self.replyBytesMax && connection.pointee.query.count < waiting && !isStopping
     }
 
     /// Call after sending replies. The client's requests resume in the next turn.
     @inline(__always)
-    func endRest(_ connection: UnsafeMutablePointer<Connection>) {
+    func endRest(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard connection.pointee.isBackpressured, !mustSendFirst(connection) else { return }
         if connection.pointee.clientProtocol != nil, connection.output.pointee.hasOutput { return }
         scheduler.endBackpressure(connection)
@@ -55,11 +55,11 @@ extension EventLoop {
     /// Checks an incomplete request. If it cannot be read to its end the client is closed, because the start of its
     /// next request is unknown.
     @inline(__always)
-    func checkUnfinished(_ connection: UnsafeMutablePointer<Connection>) {
+    func checkUnfinished(_ connection: UnsafeMutablePointer<ClientConnection>) {
         if connection.pointee.query.count >= Self.unfinishedBytesMin { checkLongUnfinished(connection) }
     }
 
-    private func checkLongUnfinished(_ connection: UnsafeMutablePointer<Connection>) {
+    private func checkLongUnfinished(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let count = connection.pointee.query.count
         if count > limits.queryBufferBytesMax {
             warnings.noteClosed(connection, "its request is too large", bytes: count, limit: .clientQueryBufferLimit)
@@ -75,7 +75,7 @@ extension EventLoop {
     // MARK: Replies
 
     /// Enforces the hard output limit and the memory limit while a reply is being built.
-    func limitReplies(of connection: UnsafeMutablePointer<Connection>) {
+    func limitReplies(of connection: UnsafeMutablePointer<ClientConnection>) {
         connection.reply.pointee.admits = { [unowned self] demand in
             if connection.pointee.hosted?.session.isRelayed == true,
                 demand.outputBytes > HostedSession.relayedReplyBytesMax
@@ -97,20 +97,20 @@ extension EventLoop {
     }
 
     /// Appends a reply that another thread has built; nil where it has overflowed there.
-    func deliver(reply bytes: [UInt8]?, to connection: UnsafeMutablePointer<Connection>) {
+    func deliver(reply bytes: [UInt8]?, to connection: UnsafeMutablePointer<ClientConnection>) {
         if let bytes { return bytes.withView { connection.reply.pointee.append(encoded: $0) } }
         connection.reply.pointee.markOverflowed()
         reportLargeReply(connection, bytes: RequestMemory(node).temporaryBytesMax)
     }
 
-    private func reportLargeReply(_ connection: UnsafeMutablePointer<Connection>, bytes: Int) {
+    private func reportLargeReply(_ connection: UnsafeMutablePointer<ClientConnection>, bytes: Int) {
         warnings.noteClosed(connection, "its replies need too much memory", bytes: bytes, limit: .maxmemory)
         connection.pointee.closesAfterReply = true
     }
 
     /// Push messages arrive whether or not the client reads, so enforce the hard limit before the next send.
     @inline(__always)
-    func checkPushes(_ connection: UnsafeMutablePointer<Connection>) {
+    func checkPushes(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let limit = connection.pointee.outputLimit(limits.output).hardBytes
         guard limit > 0, connection.pointee.unsentBytes + connection.pointee.deferredPushes.count > limit else {
             return
@@ -120,7 +120,7 @@ extension EventLoop {
     }
 
     /// Handles a full socket. A client over its limits is closed; otherwise epoll reports when it is writable again.
-    func holdBack(_ connection: UnsafeMutablePointer<Connection>) {
+    func holdBack(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let pending = connection.pointee.unsentBytes
         connection.pointee.countMemory(on: node)
         census.noteOutput(bytes: pending)
@@ -150,7 +150,7 @@ extension EventLoop {
         finishClosing()
     }
 
-    private func giveUp(_ connection: UnsafeMutablePointer<Connection>) {
+    private func giveUp(_ connection: UnsafeMutablePointer<ClientConnection>) {
         warnings.noteUnread(connection)
         scheduler.closeLater(connection)
     }

@@ -50,7 +50,7 @@ extension EventLoop {
     }
 
     @inline(__always)
-    private func noteSent(bytes: Int, to connection: UnsafeMutablePointer<Connection>) {
+    private func noteSent(bytes: Int, to connection: UnsafeMutablePointer<ClientConnection>) {
         LoopCounters.bump(counters.outputBytes, bytes)
         LoopCounters.bump(counters.writes, 1)
         connection.pointee.lastActiveMilliseconds = steadyMilliseconds
@@ -62,7 +62,7 @@ extension EventLoop {
     /// Whether a full disk could lose the latest writes. Their replies then wait under every fsync policy.
     var exceedsLogSpace: Bool { shared.log?.buffer.hasReservedSpace(upTo: node.backlog.end) == false }
 
-    private func awaitsDisk(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
+    private func awaitsDisk(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         guard let durable = shared.log?.buffer.durablePosition else { return false }
         if connection.pointee.spendingPosition > durable { return true }
         return connection.pointee.replyPosition > durable && (syncsBeforeReply || exceedsLogSpace)
@@ -111,13 +111,13 @@ extension EventLoop {
     }
 
     @inline(__always)
-    private func flush(_ connection: UnsafeMutablePointer<Connection>) {
+    private func flush(_ connection: UnsafeMutablePointer<ClientConnection>) {
         send(connection)
         endRest(connection)
     }
 
     @inline(__always)
-    private func send(_ connection: UnsafeMutablePointer<Connection>) {
+    private func send(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let output = connection.output
         if connection.reply.pointee.hasOverflowed { return scheduler.closeLater(connection) }
         var total = 0
@@ -144,7 +144,7 @@ extension EventLoop {
     }
 
     /// Whether a connection that is ending, and has sent its output, expects no more replies.
-    private func isFinished(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
+    private func isFinished(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         if connection.pointee.waitTraits.delaysClose { return false }
         if connection.pointee.closesAfterReply { return true }
         return !connection.pointee.isSuspended && !connection.pointee.isBackpressured

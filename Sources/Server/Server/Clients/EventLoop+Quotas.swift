@@ -8,7 +8,7 @@ import A2RESP
 import Synchronization
 
 extension EventLoop {
-    func awaitTokens(_ wait: TokenWait, command: Transaction, connection: UnsafeMutablePointer<Connection>) {
+    func awaitTokens(_ wait: TokenWait, command: Transaction, connection: UnsafeMutablePointer<ClientConnection>) {
         let until = steadyMilliseconds + wait.milliseconds
         let suspension = Suspension.tokens(command, changeCount: wait.changeCount, untilMilliseconds: until)
         scheduler.suspend(connection, for: suspension, untilMilliseconds: until)
@@ -19,7 +19,7 @@ extension EventLoop {
     }
 
     /// Retries the command if something has changed, and one last time when the wait times out.
-    func lookAfterTokens(_ connection: UnsafeMutablePointer<Connection>) {
+    func lookAfterTokens(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard case .tokens(let kept, let changeCount, let until) = connection.pointee.suspension else { return }
         if connection.pointee.peerHasClosed {
             connection.reply.pointee.error(
@@ -56,7 +56,7 @@ extension EventLoop {
 
     /// Call after running this client's commands.
     @inline(__always)
-    func noteSpending(_ connection: UnsafeMutablePointer<Connection>) {
+    func noteSpending(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard executor.context.pointee.quotas.needsDisk else { return }
         executor.context.pointee.quotas.needsDisk = false
         connection.pointee.spendingPosition = node.backlog.end

@@ -14,7 +14,7 @@ extension EventLoop {
     }
 
     /// Continues a client after its trigger or its deadline.
-    func review(_ connection: UnsafeMutablePointer<Connection>, isOverdue: Bool) {
+    func review(_ connection: UnsafeMutablePointer<ClientConnection>, isOverdue: Bool) {
         switch connection.pointee.suspension {
         case .admission: resume(connection)
         case .walk(let walk, let command): continueWalk(walk, of: command, connection)
@@ -32,7 +32,8 @@ extension EventLoop {
 
     /// Ends the wait of a blocking command or WAIT. False for any other client, and for one that has just been served.
     @discardableResult
-    func cancelWait(of connection: UnsafeMutablePointer<Connection>, _ interruption: RemoteClient.Interruption) -> Bool
+    func cancelWait(of connection: UnsafeMutablePointer<ClientConnection>, _ interruption: RemoteClient.Interruption)
+        -> Bool
     {
         switch connection.pointee.suspension {
         case .keys(let waiter):
@@ -53,7 +54,7 @@ extension EventLoop {
     }
 
     /// The client has disconnected, so nothing must be popped for it any more.
-    func abandonWait(_ connection: UnsafeMutablePointer<Connection>) {
+    func abandonWait(_ connection: UnsafeMutablePointer<ClientConnection>) {
         switch connection.pointee.suspension {
         case .keys(let waiter): withdraw(waiter)
         case .remote(isBlocked: true): remote.forget(connection.session.pointee.id, now: steadyMilliseconds)
@@ -63,7 +64,7 @@ extension EventLoop {
     }
 
     /// Resumes a suspended connection, with the requests that it has already sent.
-    func resume(_ connection: UnsafeMutablePointer<Connection>) {
+    func resume(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard connection.pointee.isSuspended else { return }
         scheduler.endSuspension(of: connection)
         runDeferred(connection)
@@ -80,7 +81,7 @@ extension EventLoop {
     }
 
     /// Holds the client until another thread has completed its reply.
-    func reserveReply(_ connection: UnsafeMutablePointer<Connection>) -> PendingReply {
+    func reserveReply(_ connection: UnsafeMutablePointer<ClientConnection>) -> PendingReply {
         scheduler.suspend(connection, for: .thread)
         return PendingReply(client: connection.session.pointee.place, mailbox: shared.mailboxes[index])
     }
@@ -95,7 +96,7 @@ extension EventLoop {
     }
 
     /// Produces the outstanding answers of an EXEC in order, until one has to wait.
-    func runDeferred(_ connection: UnsafeMutablePointer<Connection>) {
+    func runDeferred(_ connection: UnsafeMutablePointer<ClientConnection>) {
         while !connection.pointee.deferredRequests.isEmpty || !connection.pointee.deferredBytes.isEmpty {
             deliver(reply: connection.pointee.deferredBytes, to: connection)
             connection.pointee.deferredBytes = []

@@ -22,7 +22,7 @@ extension EventLoop {
     /// Suspends the client if the command, which may run here, needs values that it has not fetched.
     @inline(never)
     func awaitsColdValues(
-        of command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
+        of command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
         guard let command, !connection.pointee.coldReads.hasWaited, !isStopping else { return false }
         var request = ColdRequest(bytesMax: ColdReads.bytesMax)
@@ -46,7 +46,7 @@ extension EventLoop {
 
     /// Lets a later command of the pipeline share the wait.
     func addColdKeys(
-        of command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
+        of command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
     ) {
         let session = connection.session
         guard command.pointee.accepts(argumentCount: arguments.count),
@@ -59,7 +59,7 @@ extension EventLoop {
 
     /// Call when a connection has run all that it can for now.
     @inline(never)
-    func updateColdReads(of connection: UnsafeMutablePointer<Connection>) {
+    func updateColdReads(of connection: UnsafeMutablePointer<ClientConnection>) {
         if let request = connection.pointee.coldReads.wanted.take() {
             connection.pointee.coldReads.fetch = beginFetch(request, for: connection)
             connection.pointee.coldReads.hasWaited = true
@@ -70,7 +70,7 @@ extension EventLoop {
         if !connection.pointee.coldReads.hasWaited { connection.pointee.coldReads.fetch = nil }
     }
 
-    func beginFetch(_ request: ColdRequest, for connection: UnsafeMutablePointer<Connection>) -> ColdFetch? {
+    func beginFetch(_ request: ColdRequest, for connection: UnsafeMutablePointer<ClientConnection>) -> ColdFetch? {
         let client = connection.session.pointee.place
         let mailbox = shared.mailboxes[index]
         return node.memory.tier?.beginFetch(request) { mailbox.post(.fetched(client)) }

@@ -24,15 +24,16 @@ struct PeerWait {
     }
 
     /// On success or timeout.
-    func reply(to connection: UnsafeMutablePointer<Connection>, on node: Node) {
+    func reply(to connection: UnsafeMutablePointer<ClientConnection>, on node: Node) {
         connection.reply.pointee.acknowledged(request.kind, peers: count(on: node), isOnDisk: node.isOnDisk(position))
     }
 }
 
 extension EventLoop {
     /// Polls, so that merging pays nothing for it, and less often the longer the writes take.
-    func follow(_ wait: VisibilityWait, untilMilliseconds until: Int64, _ connection: UnsafeMutablePointer<Connection>)
-    {
+    func follow(
+        _ wait: VisibilityWait, untilMilliseconds until: Int64, _ connection: UnsafeMutablePointer<ClientConnection>
+    ) {
         var wait = wait
         for index in wait.unconfirmed.subtracting(executor.reserved).array {
             guard executor.slice(of: index, { wait.token.isCovered(by: node.partitions[index]) }) else { break }
@@ -52,7 +53,7 @@ extension EventLoop {
         resume(connection)
     }
 
-    func wait(_ request: PeerWaitRequest, _ connection: UnsafeMutablePointer<Connection>) {
+    func wait(_ request: PeerWaitRequest, _ connection: UnsafeMutablePointer<ClientConnection>) {
         let wait = PeerWait(request: request, position: node.backlog.end)
         if wait.isSatisfied(on: node) { return wait.reply(to: connection, on: node) }
         let until = request.timeoutMilliseconds == 0 ? .max : steadyMilliseconds + Int64(request.timeoutMilliseconds)

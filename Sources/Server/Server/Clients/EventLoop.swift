@@ -287,7 +287,7 @@ final class EventLoop {
     }
 
     @inline(__always)
-    func execute(_ connection: UnsafeMutablePointer<Connection>) {
+    func execute(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let framesBefore = executor.context.pointee.framesWritten
         if connection.pointee.clientProtocol == nil {
             batch.execute(connection, self)
@@ -313,7 +313,7 @@ final class EventLoop {
         connection.pointee.countMemory(on: node)
     }
 
-    func attach(_ connection: UnsafeMutablePointer<Connection>) {
+    func attach(_ connection: UnsafeMutablePointer<ClientConnection>) {
         connections.insert(connection)
         connection.session.pointee.place = ClientAddress(
             loop: index, slot: connection.slot, client: connection.session.pointee.id)
@@ -335,7 +335,7 @@ final class EventLoop {
         session.address = Array(address.utf8)
         session.localAddress = localAddress
         let connection = UnsafeMutablePointer(
-            allocating: Connection(
+            allocating: ClientConnection(
                 descriptor: descriptor, session: session, address: address,
                 localAddress: localAddress,
                 nowMilliseconds: steadyMilliseconds))

@@ -11,7 +11,7 @@ import Synchronization
 final class KeyMigrator: Sendable {
     /// Only the thread that has removed it from `idle` uses the connection.
     private struct Idle: @unchecked Sendable {
-        let connection: A2RESPClient.Connection
+        let connection: Connection
         let sinceMilliseconds: Int64
     }
 
@@ -95,7 +95,7 @@ final class KeyMigrator: Sendable {
 
     /// A kept connection is used only if it still answers, and its password is still valid.
     private func connect(_ request: KeyMigrationRequest, _ settings: Settings) throws(ClientError)
-        -> A2RESPClient.Connection
+        -> Connection
     {
         let credentials = request.credentials
         var endpoint = Endpoint(
@@ -106,8 +106,8 @@ final class KeyMigrator: Sendable {
         let kept = idle.withLock { idle in
             idle.lastIndex { $0.connection.endpoint == wanted }.map { idle.remove(at: $0) }
         }
-        func prepare(_ connection: A2RESPClient.Connection, _ commands: [[String]]) throws(ClientError)
-            -> A2RESPClient.Connection
+        func prepare(_ connection: Connection, _ commands: [[String]]) throws(ClientError)
+            -> Connection
         {
             let replies = try connection.pipeline(
                 commands.map { $0.map { Array($0.utf8) } }, timeoutMilliseconds: request.timeoutMilliseconds)
@@ -118,7 +118,7 @@ final class KeyMigrator: Sendable {
         if let kept, let connection = try? prepare(kept.connection, [endpoint.authCommand, select].compactMap { $0 }) {
             return connection
         }
-        let connection = try A2RESPClient.Connection(
+        let connection = try Connection(
             endpoint, protocolVersion: .two, timeoutMilliseconds: request.timeoutMilliseconds, replyBytesMax: 1 << 16)
         return try prepare(connection, [select])
     }

@@ -9,7 +9,7 @@ import A2NodeState
 import A2OS
 import A2RESP
 
-extension Connection {
+extension ClientConnection {
     /// From this size on the allocator remaps a growing block instead of copying it.
     private static var firstBlockBytesMax: Int { 32 << 20 }
     private static var receiveBytesMax: Int { 4 << 20 }

@@ -34,7 +34,7 @@ struct MonitorFeed {
     /// Sends the line of a command that has run to all loops. `transaction` was open when the command arrived.
     func publish(
         _ command: Command.Reference, arguments: Arguments, after transaction: Transaction?,
-        connection: UnsafeMutablePointer<Connection>, calls: inout ScriptCalls?
+        connection: UnsafeMutablePointer<ClientConnection>, calls: inout ScriptCalls?
     ) {
         if let transaction, command.pointee.flags.contains(.runsTransaction), !transaction.isBroken,
             connection.session.pointee.transaction == nil
@@ -52,7 +52,7 @@ struct MonitorFeed {
     }
 
     private func feed(
-        _ command: Command.Reference, arguments: Arguments, connection: UnsafeMutablePointer<Connection>,
+        _ command: Command.Reference, arguments: Arguments, connection: UnsafeMutablePointer<ClientConnection>,
         calls: inout ScriptCalls?
     ) {
         let flags = CommandTable.shared.resolve(command, arguments).pointee.flags

@@ -34,14 +34,14 @@ final class QuorumClient {
         case replicating
     }
 
-    private let connection: UnsafeMutablePointer<Connection>
+    private let connection: UnsafeMutablePointer<ClientConnection>
     private let scheduler: Scheduler
     private let shared: ProcessState
     private var timeoutMilliseconds: Int64 = 0
     /// A catch-up does not serve the commands of another consistency.
     var consistency = Consistency.quorum { didSet { if consistency != oldValue { lastCommand = 0 } } }
     private var stage = Stage.idle
-    /// The latest catch-up, and the `Connection.commandCount` after the last command that it serves.
+    /// The latest catch-up, and the `ClientConnection.commandCount` after the last command that it serves.
     private var caughtUp = QuorumOutcome(isReached: false)
     private var lastCommand = 0
     /// The writes that have run, and for which the copies have not been asked yet.
@@ -54,7 +54,7 @@ final class QuorumClient {
     private var markBytes = 0
     private var commandStartBytes = 0
 
-    init(_ connection: UnsafeMutablePointer<Connection>, scheduler: Scheduler, shared: ProcessState) {
+    init(_ connection: UnsafeMutablePointer<ClientConnection>, scheduler: Scheduler, shared: ProcessState) {
         self.connection = connection
         self.scheduler = scheduler
         self.shared = shared

@@ -46,44 +46,44 @@ final class Scheduler {
     // MARK: Adding work
 
     @inline(__always)
-    func makeReady(_ connection: UnsafeMutablePointer<Connection>) {
+    func makeReady(_ connection: UnsafeMutablePointer<ClientConnection>) {
         if !exchange(&connection.pointee.isReady, with: true) { ready.append(connection.slot) }
     }
 
     @inline(__always)
-    func schedule(_ connection: UnsafeMutablePointer<Connection>) {
+    func schedule(_ connection: UnsafeMutablePointer<ClientConnection>) {
         if !exchange(&connection.pointee.isScheduled, with: true) { scheduled.append(connection.slot) }
     }
 
     @inline(__always)
-    func notePush(to connection: UnsafeMutablePointer<Connection>) {
+    func notePush(to connection: UnsafeMutablePointer<ClientConnection>) {
         if !exchange(&connection.pointee.hasPushes, with: true) { pushed.append(connection.slot) }
     }
 
     /// The poller does not report a socket again whose input or room was left unused.
-    func continueReading(_ connection: UnsafeMutablePointer<Connection>) {
+    func continueReading(_ connection: UnsafeMutablePointer<ClientConnection>) {
         if connection.pointee.mayHaveInput { unread.append(connection.slot) }
     }
 
-    func continueSending(_ connection: UnsafeMutablePointer<Connection>) { unsent.append(connection.slot) }
+    func continueSending(_ connection: UnsafeMutablePointer<ClientConnection>) { unsent.append(connection.slot) }
 
-    func endBackpressure(_ connection: UnsafeMutablePointer<Connection>) {
+    func endBackpressure(_ connection: UnsafeMutablePointer<ClientConnection>) {
         connection.pointee.isBackpressured = false
         drained.append(connection.slot)
     }
 
-    func awaitSync(_ connection: UnsafeMutablePointer<Connection>) {
+    func awaitSync(_ connection: UnsafeMutablePointer<ClientConnection>) {
         connection.pointee.isAwaitingSync = true
         awaitingSync.append(connection.slot)
     }
 
-    func closeAfterReply(_ connection: UnsafeMutablePointer<Connection>) {
+    func closeAfterReply(_ connection: UnsafeMutablePointer<ClientConnection>) {
         connection.pointee.closesAfterReply = true
         schedule(connection)
     }
 
     /// Defers a close, because closing edits the lists that the loop iterates.
-    func closeLater(_ connection: UnsafeMutablePointer<Connection>) {
+    func closeLater(_ connection: UnsafeMutablePointer<ClientConnection>) {
         // Keeps the connection from being scheduled again.
         connection.pointee.isScheduled = true
         closing.append(connection.slot)
@@ -139,7 +139,7 @@ final class Scheduler {
     func takeClosing() -> [Int] { exchange(&closing, with: []) }
 
     /// The connection is being closed, and another may get its slot.
-    func remove(_ connection: UnsafeMutablePointer<Connection>) {
+    func remove(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let slot = connection.slot
         endSuspension(of: connection)
         ready.removeAll { $0 == slot }
@@ -157,15 +157,16 @@ final class Scheduler {
 
     /// Replaces an earlier suspension of the same command.
     func suspend(
-        _ connection: UnsafeMutablePointer<Connection>, for suspension: Suspension, untilMilliseconds: Int64 = .max
+        _ connection: UnsafeMutablePointer<ClientConnection>, for suspension: Suspension,
+        untilMilliseconds: Int64 = .max
     ) {
         change(connection, to: suspension)
         if untilMilliseconds < .max { deadlines.insert(connection, milliseconds: untilMilliseconds) }
     }
 
-    func endSuspension(of connection: UnsafeMutablePointer<Connection>) { change(connection, to: nil) }
+    func endSuspension(of connection: UnsafeMutablePointer<ClientConnection>) { change(connection, to: nil) }
 
-    private func change(_ connection: UnsafeMutablePointer<Connection>, to suspension: Suspension?) {
+    private func change(_ connection: UnsafeMutablePointer<ClientConnection>, to suspension: Suspension?) {
         let former = connection.pointee.waitTraits
         connection.pointee.setSuspension(suspension)
         let traits = connection.pointee.waitTraits
@@ -192,7 +193,7 @@ final class Scheduler {
 
     /// A connection whose deadline has passed. It stays suspended.
     @inline(__always)
-    func takeOverdue() -> UnsafeMutablePointer<Connection>? {
+    func takeOverdue() -> UnsafeMutablePointer<ClientConnection>? {
         guard let first = deadlines.entries.first, first.milliseconds <= nowMilliseconds else { return nil }
         deadlines.remove(first.connection)
         return first.connection
@@ -201,15 +202,15 @@ final class Scheduler {
 
 /// A binary heap, earliest first, because ten thousand clients may be blocked. Each connection knows its position.
 private struct DeadlineHeap {
-    private(set) var entries: [(milliseconds: Int64, connection: UnsafeMutablePointer<Connection>)] = []
+    private(set) var entries: [(milliseconds: Int64, connection: UnsafeMutablePointer<ClientConnection>)] = []
 
-    mutating func insert(_ connection: UnsafeMutablePointer<Connection>, milliseconds: Int64) {
+    mutating func insert(_ connection: UnsafeMutablePointer<ClientConnection>, milliseconds: Int64) {
         connection.pointee.deadlinePosition = entries.count
         entries.append((milliseconds, connection))
         restoreOrder(from: entries.count - 1)
     }
 
-    mutating func remove(_ connection: UnsafeMutablePointer<Connection>) {
+    mutating func remove(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard let position = connection.pointee.deadlinePosition else { return }
         assert(entries[position].connection == connection, "a connection has lost its deadline")
         swap(position, entries.count - 1)

@@ -8,7 +8,7 @@ class SocketlessClient {
     /// Always empty.
     let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
     /// Has to be attached to the loop, which frees it after `close`.
-    let connection: UnsafeMutablePointer<Connection>
+    let connection: UnsafeMutablePointer<ClientConnection>
     private(set) var isClosed = false
 
     init(libraryName: String, address: String, localAddress: String = "", shared: ProcessState, nowMilliseconds: Int64)
@@ -19,8 +19,8 @@ class SocketlessClient {
         session.localAddress = localAddress
         session.libraryName = Array(libraryName.utf8)
         connection = UnsafeMutablePointer(
-            allocating: Connection(
-                descriptor: Connection.noSocket, session: session, address: address, localAddress: localAddress,
+            allocating: ClientConnection(
+                descriptor: ClientConnection.noSocket, session: session, address: address, localAddress: localAddress,
                 nowMilliseconds: nowMilliseconds))
     }
 

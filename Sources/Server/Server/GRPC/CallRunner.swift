@@ -28,7 +28,7 @@ final class CallRunner: SocketlessClient, ClientProtocol {
     private(set) var hasEnded = false
 
     init(
-        for owner: GRPCConnection, like model: UnsafeMutablePointer<Connection>, shared: ProcessState,
+        for owner: GRPCConnection, like model: UnsafeMutablePointer<ClientConnection>, shared: ProcessState,
         scheduler: Scheduler
     ) {
         self.owner = owner
@@ -41,7 +41,7 @@ final class CallRunner: SocketlessClient, ClientProtocol {
         connection.pointee.speak(self)
     }
 
-    private var client: UnsafeMutablePointer<Connection>? { isClosed ? nil : connection }
+    private var client: UnsafeMutablePointer<ClientConnection>? { isClosed ? nil : connection }
 
     // MARK: For the owner
 
@@ -74,7 +74,7 @@ final class CallRunner: SocketlessClient, ClientProtocol {
 
     /// Passes the replies, and forgets them. The response must wait for the disk as long as they would have.
     func takeReplies<Result>(
-        for connection: UnsafeMutablePointer<Connection>, _ body: ([ReplyValue]) throws(CallStatus) -> Result
+        for connection: UnsafeMutablePointer<ClientConnection>, _ body: ([ReplyValue]) throws(CallStatus) -> Result
     ) throws(CallStatus) -> Result {
         guard hasReplies, let client else { preconditionFailure("replies are taken before they are complete") }
         connection.pointee.replyPosition = max(connection.pointee.replyPosition, client.pointee.replyPosition)

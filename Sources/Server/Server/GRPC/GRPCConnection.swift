@@ -11,14 +11,14 @@ import A2RESP
 
 final class GRPCConnection: ProtocolDriver {
     /// Runs the commands of a runner until they have ended, or one waits.
-    typealias Execute = (UnsafeMutablePointer<Connection>) -> Void
+    typealias Execute = (UnsafeMutablePointer<ClientConnection>) -> Void
 
     let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
     private let shared: ProcessState
     private let node: Node
     private let scheduler: Scheduler
     private var limits = ConnectionLimits()
-    private let connection: UnsafeMutablePointer<Connection>
+    private let connection: UnsafeMutablePointer<ClientConnection>
     private let context: CallContext
     private let staleReadMode: ReadMode
     private let session = HTTP2Session(isServer: true)
@@ -46,7 +46,7 @@ final class GRPCConnection: ProtocolDriver {
     /// With this much held back by flow control, no call starts. One stalled stream does not reach it.
     private var backlogBytesMax: Int { hasAuthenticated ? 16 << 20 : 64 << 10 }
 
-    init(_ connection: UnsafeMutablePointer<Connection>, shared: ProcessState, scheduler: Scheduler) {
+    init(_ connection: UnsafeMutablePointer<ClientConnection>, shared: ProcessState, scheduler: Scheduler) {
         self.shared = shared
         self.scheduler = scheduler
         node = shared.node
@@ -157,7 +157,7 @@ final class GRPCConnection: ProtocolDriver {
         if !call.isAuthenticated, memory.unauthenticatedBytes > Self.unauthenticatedBytesMax {
             return finish(call, CallStatus(.resourceExhausted, "too much data before authentication"))
         }
-        let isLarge = memory.requestBytes > Connection.uncountedBytes
+        let isLarge = memory.requestBytes > ClientConnection.uncountedBytes
         if memory.requestBytes > limits.queryBufferBytesMax || isLarge && !node.memory.hasRoomForArguments {
             return finish(call, CallStatus(.resourceExhausted, "the requests of this connection need too much memory"))
         }
@@ -340,7 +340,7 @@ final class GRPCConnection: ProtocolDriver {
 
     /// Calls that waited may all end at once, whatever the backlog. A small response is never dropped.
     private func checkResponse(of call: GRPCCall) throws(CallStatus) {
-        guard call.outgoing.count > Connection.uncountedBytes else { return }
+        guard call.outgoing.count > ClientConnection.uncountedBytes else { return }
         let hardBytes = limits.output.normal.hardBytes
         let limit = min(hardBytes > 0 ? hardBytes : .max, Self.responseBytesMax)
         guard memory.responseBytes + call.outgoing.count > limit else { return }

@@ -18,7 +18,7 @@ struct BlockedClients {
 
 extension EventLoop {
     /// The executor has put the waiter into its keys' queues.
-    func block(_ waiter: Waiter, _ connection: UnsafeMutablePointer<Connection>) {
+    func block(_ waiter: Waiter, _ connection: UnsafeMutablePointer<ClientConnection>) {
         blocked.count += 1
         waiter.startMilliseconds = steadyMilliseconds
         // Add one, because the current millisecond is partly over.

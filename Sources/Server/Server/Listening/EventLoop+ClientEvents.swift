@@ -56,7 +56,7 @@ extension EventLoop {
     // MARK: invalidations
 
     /// BCAST reports a write to spread data from the key's home, and one to a strong key from the client's node.
-    private func hearsLocalWrite(_ connection: UnsafeMutablePointer<Connection>, to key: [UInt8], isStrong: Bool)
+    private func hearsLocalWrite(_ connection: UnsafeMutablePointer<ClientConnection>, to key: [UInt8], isStrong: Bool)
         -> Bool
     {
         if connection.session.pointee.spread.isHosted { return !isStrong }
@@ -126,7 +126,7 @@ extension EventLoop {
     }
 
     /// Call when the reply that delayed them is complete or sent.
-    func sendDeferredPushes(_ connection: UnsafeMutablePointer<Connection>) {
+    func sendDeferredPushes(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard !connection.pointee.deferredPushes.isEmpty, !connection.pointee.defersPushes else { return }
         let bytes = exchange(&connection.pointee.deferredPushes, with: [])
         push(to: connection.slot) { $0.buffer.append(bytes) }

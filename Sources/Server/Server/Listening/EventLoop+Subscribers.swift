@@ -48,7 +48,7 @@ struct Subscribers {
         self.loopIndex = loopIndex
     }
 
-    mutating func apply(_ request: SubscriptionRequest, _ connection: UnsafeMutablePointer<Connection>) {
+    mutating func apply(_ request: SubscriptionRequest, _ connection: UnsafeMutablePointer<ClientConnection>) {
         func confirm(_ name: [UInt8]?) {
             connection.reply.pointee.push(3)
             connection.reply.pointee.bulk(request.word)
@@ -66,7 +66,7 @@ struct Subscribers {
         }
     }
 
-    private mutating func set(_ topic: Topic, listens: Bool, _ connection: UnsafeMutablePointer<Connection>) {
+    private mutating func set(_ topic: Topic, listens: Bool, _ connection: UnsafeMutablePointer<ClientConnection>) {
         let isChange =
             listens
             ? connection.pointee.subscriptions[topic.kind].insert(topic.name).inserted
@@ -87,7 +87,7 @@ struct Subscribers {
         connection.session.pointee.refreshNeedsSlowPath()
     }
 
-    mutating func removeAll(of connection: UnsafeMutablePointer<Connection>) {
+    mutating func removeAll(of connection: UnsafeMutablePointer<ClientConnection>) {
         for kind in [Topic.Kind.channel, .pattern, .shardChannel] {
             for name in connection.pointee.subscriptions[kind] {
                 set(Topic(kind, name), listens: false, connection)
@@ -101,7 +101,7 @@ extension EventLoop {
     private static var sharedPayloadBytesMin: Int { 4096 }
 
     /// For RESET, and when a connection closes.
-    func stopListening(_ connection: UnsafeMutablePointer<Connection>) {
+    func stopListening(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let session = connection.session
         executor.unwatch(session)
         subscribers.removeAll(of: connection)

@@ -64,7 +64,7 @@ extension KeyspaceAccess {
     }
 }
 
-extension Connection {
+extension ClientConnection {
     /// Only for the filters and the line of CLIENT LIST.
     init(describing client: ReplicationClient) {
         var session = Session(id: client.id, isAuthenticated: true)

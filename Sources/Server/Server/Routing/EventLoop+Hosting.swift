@@ -98,7 +98,7 @@ extension EventLoop {
     }
 
     private func runHosted(
-        _ command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
+        _ command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
         if command.pointee.hasSingleKey, !command.pointee.isContainer, !connection.session.pointee.spread.isRoutedAgain
         {

@@ -19,7 +19,9 @@ extension EventLoop {
 
     /// The fast paths for a command with one key: its partition has its home here, or it joins an open batch.
     @inline(never)
-    func runAtHome(_ item: Batch.Prepared, arguments: Arguments, connection: UnsafeMutablePointer<Connection>) -> Bool {
+    func runAtHome(_ item: Batch.Prepared, arguments: Arguments, connection: UnsafeMutablePointer<ClientConnection>)
+        -> Bool
+    {
         guard !spread.wasLoading, let command = item.command, item.partition >= 0, SlotRoute.followsKey(command),
             connection.pointee.refusal == nil
         else { return runSlowPath(item.command, arguments: arguments, connection: connection) }
@@ -44,7 +46,7 @@ extension EventLoop {
     @inline(__always)
     func runPlainly(
         _ command: Command.Reference, arguments: Arguments, partition: Int, hash: UInt64,
-        connection: UnsafeMutablePointer<Connection>
+        connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
         let session = connection.session
         let reply = connection.reply
@@ -61,7 +63,8 @@ extension EventLoop {
     /// `Executor.follow`, and the routes that lead to other nodes.
     @inline(__always)
     func follow(
-        _ route: Route, command: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<Connection>
+        _ route: Route, command: Command.Reference?, arguments: Arguments,
+        connection: UnsafeMutablePointer<ClientConnection>
     ) -> Effect {
         let session = connection.session
         let hasKeyspaces = node.cluster.keyspaces.generation != 0
@@ -88,7 +91,7 @@ extension EventLoop {
         return effect
     }
 
-    func relay(_ commands: [[[UInt8]]], to peer: UInt8, for connection: UnsafeMutablePointer<Connection>) {
+    func relay(_ commands: [[[UInt8]]], to peer: UInt8, for connection: UnsafeMutablePointer<ClientConnection>) {
         node.cluster.routing.relayedRequests.add(1, ordering: .relaxed)
         links.requestLinks()
         remote.relay(commands, to: peer, from: connection.caller)
@@ -96,14 +99,14 @@ extension EventLoop {
     }
 
     /// The reply from `replyStart` on is held back only where nothing else holds it.
-    func followTracking(of connection: UnsafeMutablePointer<Connection>, replyStart: ReplyWriter.Mark? = nil) {
+    func followTracking(of connection: UnsafeMutablePointer<ClientConnection>, replyStart: ReplyWriter.Mark? = nil) {
         guard !connection.session.pointee.spread.isHosted else { return }
         let isHeld = connection.pointee.isSuspended || remote.isBatchOpen || connection.pointee.quorum?.mark != nil
         remote.followTracking(of: connection.caller, replyStart: isHeld ? nil : replyStart)
     }
 
     /// Suspends the client until its open batch has completed.
-    func sendBatch(of connection: UnsafeMutablePointer<Connection>, waitedMilliseconds: Int64 = 0) {
+    func sendBatch(of connection: UnsafeMutablePointer<ClientConnection>, waitedMilliseconds: Int64 = 0) {
         usesOtherNodes = true
         remote.send(from: connection.caller, waitedMilliseconds: waitedMilliseconds, now: steadyMilliseconds)
         scheduler.suspend(connection, for: .remote(isBlocked: false))
@@ -126,7 +129,7 @@ extension EventLoop {
         }
     }
 
-    private func deliver(_ event: RemoteSession.Event, to connection: UnsafeMutablePointer<Connection>) {
+    private func deliver(_ event: RemoteSession.Event, to connection: UnsafeMutablePointer<ClientConnection>) {
         let client = connection.session.pointee.place
         switch event {
         case .blocked(let untilMilliseconds):
@@ -323,13 +326,14 @@ extension EventLoop {
     }
 
     /// Continues the wait elsewhere, with the time that is left.
-    func continueWait(_ waiter: Waiter, of connection: UnsafeMutablePointer<Connection>, by route: Route) {
+    func continueWait(_ waiter: Waiter, of connection: UnsafeMutablePointer<ClientConnection>, by route: Route) {
         guard withdraw(waiter) else { return }
         waiter.command.forEach { remote.append($0, $1, route: route, from: connection.caller, executor: &executor) }
         sendBatch(of: connection, waitedMilliseconds: steadyMilliseconds - waiter.startMilliseconds)
     }
 
-    private func migration(_ waiter: Waiter, of connection: UnsafeMutablePointer<Connection>, by map: KeyspaceMap) {
+    private func migration(_ waiter: Waiter, of connection: UnsafeMutablePointer<ClientConnection>, by map: KeyspaceMap)
+    {
         waiter.command.forEach { command, arguments in
             switch KeyspaceRoute.of(command, arguments, connection.session.pointee, in: map) {
             case .keyspace(let keyspace): continueWait(waiter, of: connection, by: .propose(keyspace))

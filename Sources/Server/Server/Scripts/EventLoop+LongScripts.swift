@@ -7,7 +7,8 @@ import A2NodeState
 import A2RESP
 
 extension EventLoop {
-    func handOver(_ command: Transaction, partitions: PartitionSet, connection: UnsafeMutablePointer<Connection>) {
+    func handOver(_ command: Transaction, partitions: PartitionSet, connection: UnsafeMutablePointer<ClientConnection>)
+    {
         let job = ScriptJob(
             client: connection.session.pointee.place, command: command, partitions: partitions, node: node,
             awaitsLibraries: executor.takeAwaitsLibraries())

@@ -28,7 +28,7 @@ extension EventLoop {
         }
     }
 
-    private func advance(_ connection: UnsafeMutablePointer<Connection>) throws(TLSFailure) {
+    private func advance(_ connection: UnsafeMutablePointer<ClientConnection>) throws(TLSFailure) {
         let socket = connection.pointee.descriptor
         if connection.pointee.handshake == .awaitsFirstBytes {
             // A probe of the port, or a client that has given up.
@@ -36,7 +36,7 @@ extension EventLoop {
             guard let speaksTLS = TLSStream.beginsHandshake(socket) else { return }
             guard speaksTLS else {
                 // A close with unread input resets the connection, and the client may miss the error.
-                var unread = [UInt8](repeating: 0, count: Connection.receiveBytesMin)
+                var unread = [UInt8](repeating: 0, count: ClientConnection.receiveBytesMin)
                 _ = Socket.receive(socket, into: &unread, count: unread.count)
                 _ = Socket.send(
                     socket, ByteView("-ERR this port requires TLS: connect with --tls or a rediss:// URI\r\n"))
@@ -62,7 +62,7 @@ extension EventLoop {
 
     /// A client that waits for a handshake on the plain port would wait for ever.
     @inline(never)
-    func refuseHandshake(_ connection: UnsafeMutablePointer<Connection>) {
+    func refuseHandshake(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard connection.pointee.clientProtocol == nil, TLSStream.beginsHandshake(connection.pointee.query.view) else {
             return
         }
@@ -70,7 +70,7 @@ extension EventLoop {
         connection.pointee.closesAfterReply = true
     }
 
-    func reportHandshake(_ reason: String, _ connection: UnsafeMutablePointer<Connection>) {
+    func reportHandshake(_ reason: String, _ connection: UnsafeMutablePointer<ClientConnection>) {
         LoopCounters.bump(counters.handshakesFailed, 1)
         let failure = ConnectionFailure(reason: reason, address: connection.pointee.address)
         node.health.activity.withLock { $0.open.failedHandshakes.add(failure) }

@@ -28,7 +28,7 @@ extension EventLoop {
     }
 
     /// `off` and a new password leave a connection alone, as in Redis.
-    func renewUser(_ connection: UnsafeMutablePointer<Connection>) {
+    func renewUser(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let session = connection.session
         let former = session.pointee.user
         if former === node.users.observer || former === node.users.replicaReader || session.pointee.spread.isHosted {
@@ -51,7 +51,7 @@ extension EventLoop {
         recheckBlockedCommand(of: connection)
     }
 
-    private func recheckBlockedCommand(of connection: UnsafeMutablePointer<Connection>) {
+    private func recheckBlockedCommand(of connection: UnsafeMutablePointer<ClientConnection>) {
         let session = connection.session
         let waiter: Waiter? = if case .keys(let waiter) = connection.pointee.suspension { waiter } else { nil }
         (waiter?.command ?? remote.blockingCommand(of: session.pointee.id))?.forEach { command, arguments in
@@ -67,7 +67,7 @@ extension EventLoop {
     }
 
     /// The client gets the replies to the commands that have run, and nothing more.
-    func disconnect(_ connection: UnsafeMutablePointer<Connection>) {
+    func disconnect(_ connection: UnsafeMutablePointer<ClientConnection>) {
         remote.expel(connection.session.pointee.id, now: steadyMilliseconds)
         abandonWait(connection)
         scheduler.closeAfterReply(connection)
@@ -126,7 +126,7 @@ extension EventLoop {
     }
 
     /// If the certificate names no enabled user, the client remains the default user.
-    func logIn(_ connection: UnsafeMutablePointer<Connection>, by certificate: Certificate) {
+    func logIn(_ connection: UnsafeMutablePointer<ClientConnection>, by certificate: Certificate) {
         let names: [[UInt8]] =
             switch node.settings.text(.tlsAuthClientsUser) {
             case "cn": certificate.commonName.map { [$0] } ?? []

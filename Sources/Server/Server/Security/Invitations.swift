@@ -29,7 +29,9 @@ struct Invitations: Sendable {
 }
 
 extension ProcessState {
-    func invite(_ invitation: Invitation, from connection: UnsafeMutablePointer<Connection>, nowMilliseconds: Int64) {
+    func invite(
+        _ invitation: Invitation, from connection: UnsafeMutablePointer<ClientConnection>, nowMilliseconds: Int64
+    ) {
         guard let secrets else { return connection.reply.pointee.error("ERR this node has no peer-key-file") }
         guard secrets.invitations.withLock({ $0.add(invitation, nowMilliseconds: nowMilliseconds) }) else {
             return connection.reply.pointee.error("ERR too many open invitations")
@@ -40,7 +42,8 @@ extension ProcessState {
     }
 
     func redeem(
-        secretDigest: [UInt8], key: PublicKey, from connection: UnsafeMutablePointer<Connection>, reply: PendingReply
+        secretDigest: [UInt8], key: PublicKey, from connection: UnsafeMutablePointer<ClientConnection>,
+        reply: PendingReply
     ) {
         let now = SystemClock.monotonicMilliseconds
         let found = secrets?.invitations.withLock { $0.redeem(secretDigest: secretDigest, nowMilliseconds: now) }

@@ -20,7 +20,7 @@ enum LoginState {
 
 struct LoginPool {
     private struct Member {
-        let connection: UnsafeMutablePointer<Connection>
+        let connection: UnsafeMutablePointer<ClientConnection>
         var largeBufferBytes = 0
     }
 
@@ -41,7 +41,7 @@ struct LoginPool {
     var isEmpty: Bool { all.count == 0 }
 
     /// Adds a new connection, unless it needs no login.
-    mutating func add(_ connection: UnsafeMutablePointer<Connection>) {
+    mutating func add(_ connection: UnsafeMutablePointer<ClientConnection>) {
         if case .complete = connection.pointee.loginState { return }
         let id = Int(connection.session.pointee.id)
         connection.pointee.isInLoginPool = true
@@ -49,7 +49,7 @@ struct LoginPool {
         all.add(id, from: connection.pointee.address)
     }
 
-    mutating func remove(_ connection: UnsafeMutablePointer<Connection>) {
+    mutating func remove(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let id = Int(connection.session.pointee.id)
         charge(connection, bytes: 0)
         connection.pointee.isInLoginPool = false
@@ -59,12 +59,12 @@ struct LoginPool {
 
     /// Removes a member that has logged in, and counts the memory of any other.
     @inline(never)
-    mutating func update(_ connection: UnsafeMutablePointer<Connection>) {
+    mutating func update(_ connection: UnsafeMutablePointer<ClientConnection>) {
         if case .complete = connection.pointee.loginState { return remove(connection) }
         charge(connection, bytes: connection.pointee.largeBufferBytes)
     }
 
-    private mutating func charge(_ connection: UnsafeMutablePointer<Connection>, bytes: Int) {
+    private mutating func charge(_ connection: UnsafeMutablePointer<ClientConnection>, bytes: Int) {
         let id = Int(connection.session.pointee.id)
         guard let formerBytes = members[id]?.largeBufferBytes, formerBytes != bytes else { return }
         members[id]?.largeBufferBytes = bytes
@@ -74,7 +74,7 @@ struct LoginPool {
     }
 
     /// The next member to close; nil while the pool is within its limits.
-    func nextInExcess(clientsMax: Int) -> UnsafeMutablePointer<Connection>? {
+    func nextInExcess(clientsMax: Int) -> UnsafeMutablePointer<ClientConnection>? {
         if largeBufferBytes > max(Self.nodeBytesMax / loopCount, Self.loopBytesMin) {
             return withLargeBuffers.oldestOfMost.flatMap { members[$0]?.connection }
         }
@@ -83,7 +83,7 @@ struct LoginPool {
     }
 
     /// Updates all members, and returns those whose time to log in began before the given one.
-    mutating func findOverdue(startedBeforeMilliseconds: Int64) -> [UnsafeMutablePointer<Connection>] {
+    mutating func findOverdue(startedBeforeMilliseconds: Int64) -> [UnsafeMutablePointer<ClientConnection>] {
         let connections = members.sorted { $0.key < $1.key }.map(\.value.connection)
         for connection in connections { update(connection) }
         return connections.filter { connection in
@@ -98,7 +98,7 @@ struct LoginPool {
     }
 }
 
-extension Connection {
+extension ClientConnection {
     var loginState: LoginState {
         if handshake != nil { return .awaited }
         if let sentinel { return sentinel.loginState }

@@ -24,7 +24,7 @@ final class SentinelClient {
     private static let topicBytesMax = 256
     private static let switchChannel = Array("+switch-master".utf8)
 
-    init(_ node: Node, _ connection: UnsafeMutablePointer<Connection>) {
+    init(_ node: Node, _ connection: UnsafeMutablePointer<ClientConnection>) {
         self.node = node
         session = connection.session
         reply = connection.reply

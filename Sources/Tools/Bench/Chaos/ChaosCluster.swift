@@ -51,7 +51,7 @@ final class ChaosCluster {
     private let board: ChaosBoard
     private let copies: Int
     private let patienceMilliseconds: Int64
-    private let interruption: Interruption?
+    private let interruption: StopSignals?
     private var sessions: [Int: ChaosSession] = [:]
 
     /// The plan changes ten seconds after the members, and the partitions move after that.
@@ -61,7 +61,7 @@ final class ChaosCluster {
     /// A silent node is passed over after three seconds, and a command that was sent to it may wait for five more.
     private static let unavailableMillisecondsMax: Int64 = 15_000
 
-    init(layout: LocalCluster.Layout, options: BenchOptions, board: ChaosBoard, interruption: Interruption?)
+    init(layout: LocalCluster.Layout, options: BenchOptions, board: ChaosBoard, interruption: StopSignals?)
         throws(BenchFailure)
     {
         self.layout = layout

@@ -8,13 +8,13 @@ import A2RESPClient
 
 struct ChaosVerb {
     private let options: BenchOptions
-    private let interruption: Interruption?
+    private let interruption: StopSignals?
     private let board: ChaosBoard
     private let strong: CheckedClient.Setup
 
     private static let defaultSeconds = 60.0
 
-    init(options: BenchOptions, interruption: Interruption?) {
+    init(options: BenchOptions, interruption: StopSignals?) {
         self.options = options
         self.interruption = interruption
         board = ChaosBoard(hasMemoryFaults: options.chaos.faults.contains(.memory))

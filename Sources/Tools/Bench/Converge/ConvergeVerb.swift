@@ -10,13 +10,13 @@ import Synchronization
 
 struct ConvergeVerb {
     let options: BenchOptions
-    let interruption: Interruption?
+    let interruption: StopSignals?
     private let prefix: String
 
     private static let defaultKeys = 1000
     private static let defaultSeconds = 10.0
 
-    init(options: BenchOptions, interruption: Interruption?) {
+    init(options: BenchOptions, interruption: StopSignals?) {
         self.options = options
         self.interruption = interruption
         prefix =

@@ -10,7 +10,7 @@ import Synchronization
 
 struct LinearizableVerb {
     let options: BenchOptions
-    let interruption: Interruption?
+    let interruption: StopSignals?
 
     private static let defaultSeconds = 30.0
     /// Longer than an election takes, so that a new owner serves while the old one is away.

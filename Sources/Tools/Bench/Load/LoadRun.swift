@@ -5,7 +5,7 @@ import A2OS
 import A2RESPClient
 
 /// Ctrl-C and SIGTERM, once for the whole process; before any thread starts.
-final class Interruption: Sendable {
+final class StopSignals: Sendable {
     private let descriptor: Int32
 
     /// Nil if signals cannot be intercepted; they then keep their default action.
@@ -96,7 +96,7 @@ enum LoadRun {
 
     /// Runs `plan` until it ends or a signal arrives.
     static func run(
-        _ plan: LoadPlan, interruption: Interruption?, board given: RunBoard? = nil, watcher: Watcher = { _ in }
+        _ plan: LoadPlan, interruption: StopSignals?, board given: RunBoard? = nil, watcher: Watcher = { _ in }
     ) throws(BenchFailure) -> LoadResult {
         let board = given ?? RunBoard(plan)
         let workers = try start(plan, board)
@@ -142,7 +142,7 @@ enum LoadRun {
 
     /// Starts the run once all workers are connected, and waits for them. Returns the signal that ended it, if any.
     private static func watch(
-        _ board: RunBoard, _ interruption: Interruption?, _ watcher: Watcher
+        _ board: RunBoard, _ interruption: StopSignals?, _ watcher: Watcher
     ) throws(SystemError) -> Int32 {
         let poller = try Poller(capacity: 4)
         if let interruption { try interruption.addTo(poller) }

@@ -7,7 +7,7 @@ import A2RESPClient
 
 struct LoadVerb {
     let options: BenchOptions
-    let interruption: Interruption?
+    let interruption: StopSignals?
 
     /// One SET per key, in order; each client gets its own ranges.
     static func plan(_ options: BenchOptions) -> LoadPlan {

@@ -112,7 +112,7 @@ struct MonitorLog: ~Copyable {
 
 struct ReplayVerb {
     let options: BenchOptions
-    let interruption: Interruption?
+    let interruption: StopSignals?
 
     func run() throws(BenchFailure) -> Int32 {
         let path = options.operands[0]

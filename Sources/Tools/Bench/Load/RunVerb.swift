@@ -6,7 +6,7 @@ import A2RESPClient
 
 struct RunVerb {
     let options: BenchOptions
-    let interruption: Interruption?
+    let interruption: StopSignals?
     private var facts: [ServerFacts] = []
     private var documents: [JSONValue] = []
     private var failures: [String] = []
@@ -15,7 +15,7 @@ struct RunVerb {
     private let startMilliseconds = SystemClock.wallMilliseconds
     private let startNanoseconds = SystemClock.monotonicNanoseconds
 
-    init(_ options: BenchOptions, _ interruption: Interruption?) {
+    init(_ options: BenchOptions, _ interruption: StopSignals?) {
         self.options = options
         self.interruption = interruption
     }

@@ -31,7 +31,7 @@ struct VersusVerb {
     }
 
     let options: BenchOptions
-    let interruption: Interruption?
+    let interruption: StopSignals?
 
     func run() throws(BenchFailure) -> Int32 {
         for (letter, target) in zip(["A", "B"], options.targets) {

@@ -7,7 +7,7 @@ import A2Health
 import A2OS
 import A2RESPClient
 
-final class ClusterStatus {
+final class PromptStatus {
     private let watch: ClusterWatch
     private var latest: [String] = []
 

@@ -116,7 +116,7 @@ final class KeyListSurvey: Survey {
 }
 
 /// A key on one node. Only the start of a large value is read, so that a refresh never stalls the node.
-private struct KeyCopy {
+private struct NodeCopy {
     var type = "none"
     var millisecondsToLive: Int64?
     var size: Int64?
@@ -187,8 +187,8 @@ private struct KeyCopy {
 
 final class ValueSurvey: Survey {
     private enum Step {
-        case size(KeyCopy)
-        case value(KeyCopy)
+        case size(NodeCopy)
+        case value(NodeCopy)
     }
 
     private let key: [UInt8]
@@ -196,7 +196,7 @@ final class ValueSurvey: Survey {
     private let address: String?
     /// By address.
     private var steps: [String: Step] = [:]
-    private var found: [String: KeyCopy] = [:]
+    private var found: [String: NodeCopy] = [:]
 
     init(key: [UInt8], address: String?) {
         self.key = key
@@ -219,7 +219,7 @@ final class ValueSurvey: Survey {
         case .size(let copy):
             return [
                 ClusterKey.sizeRequest(type: copy.type, key) ?? request("TYPE", key),
-                request("MEMORY USAGE", key) + request("SAMPLES \(KeyCopy.elementsMax)"),
+                request("MEMORY USAGE", key) + request("SAMPLES \(NodeCopy.elementsMax)"),
             ]
         case .value(let copy): return [copy.readRequest(key) ?? request("TYPE", key)]
         }
@@ -235,7 +235,7 @@ final class ValueSurvey: Survey {
         case nil:
             // Replica 0 is no writer: the node has loaded this collection.
             let meta = replies.count > 2 && replies[2].text("replica") != "0" ? replies[2] : nil
-            let copy = KeyCopy(
+            let copy = NodeCopy(
                 type: reply.text ?? "none", millisecondsToLive: replies[1].number.flatMap { $0 < 0 ? nil : $0 },
                 writer: meta?["replica"]?.text, writtenMilliseconds: meta?["written-ms"]?.amount)
             if copy.type == "none" { found[node.address] = copy } else { steps[node.address] = .size(copy) }
@@ -246,7 +246,7 @@ final class ValueSurvey: Survey {
         case .value(var copy):
             copy.value = copy.isSample ? reply.elements?.last : reply
             if copy.type == "string" || copy.type == "ReJSON-RL" {
-                copy.decoded = DecodedValue(reply.bytes ?? [], bytesMax: Int(KeyCopy.bytesMax))
+                copy.decoded = DecodedValue(reply.bytes ?? [], bytesMax: Int(NodeCopy.bytesMax))
             }
             found[node.address] = copy
         }
@@ -271,7 +271,7 @@ final class ValueSurvey: Survey {
     }
 
     private func comparison(
-        _ copies: [(node: NodeReading, found: KeyCopy)], _ reading: ClusterReading, _ style: ViewStyle
+        _ copies: [(node: NodeReading, found: NodeCopy)], _ reading: ClusterReading, _ style: ViewStyle
     ) -> ViewList {
         let cells = copies.map { _, copy -> SideCell in
             if copy.isSample || copy.hasHugeElements { return SideCell("(too large to compare here)") }

@@ -8,7 +8,7 @@ import A2RESPClient
 final class StatusLine {
     private let session: ConsoleSession
     private var asked: [Endpoint] = []
-    private var status: ClusterStatus?
+    private var status: PromptStatus?
     private var beginsAt = SystemClock.monotonicMilliseconds + 200
 
     init(_ session: ConsoleSession) { self.session = session }
@@ -37,7 +37,7 @@ final class StatusLine {
         guard let status else {
             if SystemClock.monotonicMilliseconds < beginsAt { return false }
             asked = session.viewedNodes
-            let begun = ClusterStatus(asked, memory: session.cluster)
+            let begun = PromptStatus(asked, memory: session.cluster)
             status = begun
             return begun.turn()
         }

@@ -40,7 +40,7 @@ struct RestoreTarget {
     func fill(from snapshot: BinarySnapshot, keyspaces: [OpenKeyspace]) throws {
         let target = try connect()
         let connection = target.connection
-        let evictions = try EvictionWatch(connection)
+        let evictions = try TargetEvictions(connection)
         do {
             let present = try target.present.keyspaces()
             for keyspace in keyspaces where !present.contains(where: { $0.definition.covers(keyspace.definition) }) {

@@ -29,7 +29,7 @@ public enum KeyVerb {
                 json.state(state)
             }
         } else {
-            tool.print(KeyPage.rows(name, database, state))
+            tool.print(KeyDescription.rows(name, database, state))
         }
         return ExitStatus.success
     }
@@ -76,7 +76,7 @@ public enum KeyVerb {
     }
 }
 
-enum KeyPage {
+enum KeyDescription {
     static func rows(_ name: [UInt8], _ database: Int, _ state: KeyState) -> [(String, String)] {
         var rows = [
             ("key", DiffVerb.quoted(name)), ("database", "\(database)"),

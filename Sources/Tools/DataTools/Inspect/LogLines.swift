@@ -33,7 +33,7 @@ struct LogFilter {
 }
 
 /// An entry's position.
-struct LogPlace {
+struct EntryPosition {
     let segment: UInt64
     let offset: Int
     let position: UInt64

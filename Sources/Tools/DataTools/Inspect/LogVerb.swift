@@ -149,7 +149,7 @@ struct LogPrinter {
 
     mutating func print(_ batch: LogBatch) throws {
         statistics.noteBatch(batch.content.count)
-        let place = LogPlace(
+        let place = EntryPosition(
             segment: batch.segment, offset: batch.fileOffset, position: batch.position,
             unixMilliseconds: batch.unixMilliseconds)
         for entry in batch.entries where !isFull {
@@ -176,7 +176,7 @@ struct LogPrinter {
         }
     }
 
-    private mutating func print(_ frames: ByteView, _ place: LogPlace) throws {
+    private mutating func print(_ frames: ByteView, _ place: EntryPosition) throws {
         var rest = frames
         while !rest.isEmpty, !isFull {
             let frame: (header: FrameHeader, records: ByteView, byteCount: Int)
@@ -188,7 +188,7 @@ struct LogPrinter {
         }
     }
 
-    private mutating func print(_ header: FrameHeader, _ bytes: ByteView, _ place: LogPlace) throws {
+    private mutating func print(_ header: FrameHeader, _ bytes: ByteView, _ place: EntryPosition) throws {
         guard filter.wants(header) else { return }
         var records: [Record] = []
         var reader = ByteReader(bytes)
@@ -228,7 +228,7 @@ struct LogPrinter {
         if !tool.isQuiet { for record in shown { tool.print("    " + record.line) } }
     }
 
-    private mutating func other(_ kind: String, partition: Int?, text: String, place: LogPlace) {
+    private mutating func other(_ kind: String, partition: Int?, text: String, place: EntryPosition) {
         if countsOnly || filter.isForFrames { return }
         if let wanted = filter.partition, wanted != partition { return }
         printed += 1
@@ -251,7 +251,7 @@ struct LogPrinter {
 }
 
 extension JSONWriter {
-    fileprivate mutating func place(_ place: LogPlace, _ kind: String) {
+    fileprivate mutating func place(_ place: EntryPosition, _ kind: String) {
         field("kind", kind)
         field("segment", Int(place.segment))
         field("offset", place.offset)

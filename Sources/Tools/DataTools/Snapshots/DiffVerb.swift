@@ -24,7 +24,7 @@ public enum DiffVerb {
             return try ValueDiff.run(sides[0], sides[1], tool)
         }
         let limit = try tool.arguments.integer("limit", in: 1...Int.max) ?? .max
-        var comparison = Comparison(
+        var comparison = SnapshotComparison(
             glob: Array((tool.value("key") ?? "*").utf8), comparesMeta: tool.has("meta"), limit: limit)
         let progress = Progress(tool, "comparing")
         for partition in held[0].intersection(held[1]).array {
@@ -42,7 +42,7 @@ public enum DiffVerb {
         return comparison.count == 0 ? ExitStatus.success : ExitStatus.negative
     }
 
-    private static func printText(_ comparison: Comparison, _ tool: Tool) {
+    private static func printText(_ comparison: SnapshotComparison, _ tool: Tool) {
         for difference in comparison.differences {
             let name = difference.key.shownName + part(difference.key)
             tool.print("\(difference.mark) \(name)" + (difference.isMetaOnly ? "  (same value, other stamps)" : ""))
@@ -61,7 +61,7 @@ public enum DiffVerb {
         return [.set, .hash, .sortedSet].contains(key.type) ? " " + quoted(key.element) : ""
     }
 
-    private static func printJSON(_ comparison: Comparison, _ tool: Tool) {
+    private static func printJSON(_ comparison: SnapshotComparison, _ tool: Tool) {
         tool.printJSON { json in
             json.field("same", comparison.count == 0)
             json.field("compared", comparison.compared)
@@ -119,7 +119,7 @@ extension KeyedState {
     }
 }
 
-struct Comparison {
+struct SnapshotComparison {
     struct Difference {
         let key: DatabaseKey
         let left: KeyedState?

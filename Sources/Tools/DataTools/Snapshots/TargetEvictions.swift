@@ -3,7 +3,7 @@ import A2RESP
 import A2RESPClient
 import A2ToolSupport
 
-struct EvictionWatch {
+struct TargetEvictions {
     private let session: ClusterSession
     private var countsAtStart: [Int64: Int64] = [:]
 
