@@ -158,6 +158,6 @@ struct ClusterDisk {
             }
             replayer.finish(as: replica, leaseMilliseconds: leaseMilliseconds)
         }
-        node.node.goOn(as: replica)
+        node.node.switchReplica(as: replica)
     }
 }

@@ -180,7 +180,7 @@ final class KeyspaceOwner {
             runner.executor.commitOne(0)
         }
         let hasMore = state.maintain(runner.context, sweeps: sweeps)
-        runner.executor.tellListeners()
+        runner.executor.notifyListeners()
         if hasEntry { scope.changedKeys += timedWaiters.flatMap(\.keys) }
         runner.serveChangedKeys()
         return hasMore

@@ -196,7 +196,7 @@ public final class RequestExecutor {
     /// Call ten times a second. It also frees the buffers that a large request has grown.
     public func tick() {
         executor.publishCounters()
-        executor.lookAfterScripts()
+        executor.maintainScripts()
         replies.shrink(to: 1 << 16)
         client.reply.pointee.buffer.shrink(to: 1 << 16)
         frames.bytes.shrink(to: 1 << 20)

@@ -110,7 +110,7 @@ public final class Node: Sendable {
     public var replica: Replica { Replica(rawValue: ids.replica.load(ordering: .relaxed)) }
 
     /// Adopts a new replica id when the node is unsure of its history. All partitions have already switched.
-    public func goOn(as replica: Replica) { ids.replica.store(replica.rawValue, ordering: .relaxed) }
+    public func switchReplica(as replica: Replica) { ids.replica.store(replica.rawValue, ordering: .relaxed) }
 
     /// The error for writes that one reason causes; nil while the reason does not hold.
     public subscript(gate reason: WriteGate.Reason) -> WriteGate? {

@@ -81,7 +81,7 @@
                     claims[Self.partition].advance(to: .ended)
                     $0.claims = Claims(claims)
                 }
-                network.tellTable()
+                network.broadcastMembers()
             case "a":
                 #expect(
                     scenario.passes(20_000) {

@@ -24,7 +24,7 @@ import Testing
     }
 
     private func tick(atMilliseconds now: Int64) -> Bool {
-        scenario.node(1).core.executor.lookAfterLibraries(steadyMilliseconds: now)
+        scenario.node(1).core.executor.refreshLibraries(steadyMilliseconds: now)
     }
 
     private func examine() -> Bool { scenario.node(1).core.executor.examineLibrary() }

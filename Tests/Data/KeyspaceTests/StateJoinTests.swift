@@ -136,7 +136,7 @@ private let start = PartitionBench.start
             _ = nodes[0].take(from: nodes[1])
             let partition = nodes[0].partition
             if !hasFix { partition.pointee.leaveOut(.inheritsFormerWrites) }
-            partition.pointee.causal.goOn(as: Replica(rawValue: 256 + UInt16(nodes[0].replica.impliedNode)))
+            partition.pointee.causal.switchReplica(as: Replica(rawValue: 256 + UInt16(nodes[0].replica.impliedNode)))
             partition.pointee.causal.adoptOwnWrites()
             let previous = partition.pointee.latestOwnStamp
             #expect(previous.isZero == hasFix)
@@ -161,7 +161,8 @@ private let start = PartitionBench.start
         nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
         nodes[0].settle()
         nodes[1].partition.pointee.adopt(cut: cut, settleCut: .zero, fences: VersionVector())
-        nodes[0].partition.pointee.causal.goOn(as: Replica(rawValue: 256 + UInt16(nodes[0].replica.impliedNode)))
+        nodes[0].partition.pointee.causal.switchReplica(
+            as: Replica(rawValue: 256 + UInt16(nodes[0].replica.impliedNode)))
         nodes[0].increment("n", 1, 72)
         nodes[1].increment("n", 5, 71)
         _ = nodes[1].take(from: nodes[0])
@@ -186,7 +187,8 @@ private let start = PartitionBench.start
         let later = VersionVector([stamp(100, nodes[0].replica), stamp(100, nodes[2].replica)])
         nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: later)
         nodes[0].settle()
-        nodes[1].partition.pointee.causal.goOn(as: Replica(rawValue: 256 + UInt16(nodes[1].replica.impliedNode)))
+        nodes[1].partition.pointee.causal.switchReplica(
+            as: Replica(rawValue: 256 + UInt16(nodes[1].replica.impliedNode)))
         nodes[1].increment("new", 5, 171)
         _ = nodes[1].take(from: nodes[0])
         _ = nodes[0].take(from: nodes[1])

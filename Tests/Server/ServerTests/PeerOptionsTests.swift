@@ -116,10 +116,10 @@ import Testing
     func remembered() throws {
         let settings = Settings()
         var plain = try options()
-        try plain.goOnWithPeers(settings)
+        try plain.keepLinkingWithPeers(settings)
         #expect(plain.access == .open && plain.addresses == ["127.0.0.1", "-::1"])
         var guarded = try options("--requirepass", "x")
-        #expect(throws: SettingsError.self) { try guarded.goOnWithPeers(settings) }
+        #expect(throws: SettingsError.self) { try guarded.keepLinkingWithPeers(settings) }
     }
 
     @Test("The peer port is not exposed without consent, whatever address serves clients")

@@ -291,13 +291,13 @@ public final class HomeDestination: RemoteDestination {
         switch message.content {
         case .versions(let versions):
             routes.receive(versions, ofHandover: message.id, now: now)
-            followRoutes(now: now)
+            adoptRoutes(now: now)
         case .caughtUp:
             routes.finishHandover(message.id, now: now)
-            followRoutes(now: now)
+            adoptRoutes(now: now)
         case .stillBehind:
             routes.timeOutHandover(message.id, now: now)
-            followRoutes(now: now)
+            adoptRoutes(now: now)
         case .invalidate(var keys):
             guard let remote = clients[message.id]?.remote else { return }
             if remote.broadcast != nil { keys?.removeAll { link == .loopback || !isRead($0, on: link) } }
@@ -316,14 +316,14 @@ public final class HomeDestination: RemoteDestination {
             if let client = clients[message.id] { follow(reply, on: link, client, now: now) }
             guard reply.ending == .stopping, link != .loopback else { return }
             routes.noteStopping(link.node, now: now)
-            followRoutes(now: now)
+            adoptRoutes(now: now)
         case .stopped:
             if routes.faults.contains(.omitsEndOfForwarding) { return }
             routes.noteStopping(link.node, now: now)
             for client in sortedClients(where: { $0.visited.contains(link) }) {
                 follow(ForwardedReply(.stopping), on: link, client, now: now)
             }
-            followRoutes(now: now)
+            adoptRoutes(now: now)
         case .request, .cancel, .release, .subscribe, .askVersions, .awaitVersions: break
         }
     }
@@ -403,12 +403,12 @@ public final class HomeDestination: RemoteDestination {
 
     public func update(_ view: RoutingView, now: Int64) {
         routes.update(view, now: now)
-        followRoutes(now: now)
+        adoptRoutes(now: now)
     }
 
     public func linkOpened(_ link: LinkEnd, now: Int64) {
         routes.linkOpened(link, now: now)
-        followRoutes(now: now)
+        adoptRoutes(now: now)
     }
 
     public func linkClosed(_ link: LinkEnd, now: Int64) {
@@ -417,7 +417,7 @@ public final class HomeDestination: RemoteDestination {
             client.noteClosed(link, held: routes.lastHeld[link.node] ?? .all)
             follow(ForwardedReply(.lost), on: link, client, now: now)
         }
-        followRoutes(now: now)
+        adoptRoutes(now: now)
     }
 
     /// The oldest batch first, so that blocked clients keep their places at the next home.
@@ -427,7 +427,7 @@ public final class HomeDestination: RemoteDestination {
         }
     }
 
-    private func followRoutes(now: Int64) {
+    private func adoptRoutes(now: Int64) {
         for (link, id, question) in exchange(&routes.messages, with: []) {
             switch question {
             case .askVersions(let partitions): post(.askVersions(partitions), id: id, on: link)
@@ -447,7 +447,7 @@ public final class HomeDestination: RemoteDestination {
             return !users.isEmpty || link == .loopback && isBusyHere
         }
         for client in exchange(&waiting, with: []) { report(.roundEnded, of: client.remote) }
-        followRoutes(now: now)
+        adoptRoutes(now: now)
         nextTickMilliseconds = routes.isHandingOver ? now + Self.retryMilliseconds : .max
     }
 }

@@ -107,7 +107,7 @@ public final class RemoteSession {
 
     /// Call after a command that may have changed the client's tracking. With `replyStart`, this may open a batch
     /// that holds the reply back until the other nodes report their writes.
-    public func followTracking(of caller: Caller, replyStart: ReplyWriter.Mark? = nil) {
+    public func updateTracking(of caller: Caller, replyStart: ReplyWriter.Mark? = nil) {
         let broadcast = caller.session.pointee.tracking.flatMap {
             $0.mode == .broadcast ? BroadcastTracking(prefixes: $0.prefixes, skipsOwnWrites: $0.skipsOwnWrites) : nil
         }

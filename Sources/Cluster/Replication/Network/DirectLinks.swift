@@ -153,7 +153,7 @@ extension PeerNetwork {
     public func take(_ notice: DirectLinkNotice, _ now: Moment) { directLinks.take(notice, &random, now) }
 
     /// Returns when the next dial is due.
-    func tendDirectLinks(_ now: Moment) -> Int64 {
+    func maintainDirectLinks(_ now: Moment) -> Int64 {
         if directLinks.noteState(tableVersion: members.version, node: nodeID, isStaying: membership.isStaying) {
             actions.append(.direct(.peers(directPeers)))
         }

@@ -57,7 +57,7 @@ final class FormatLevelKeeper: PeerProtocol {
         let isChanged = network.members.state(
             written: level, readable: settings.readableLevel, of: replica, incarnation: network.incarnation)
         reviewedTableVersion = network.members.version
-        if isChanged { network.tellTable() }
+        if isChanged { network.broadcastMembers() }
     }
 
     private func adopt(_ level: FormatLevel) {

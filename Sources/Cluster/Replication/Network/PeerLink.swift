@@ -99,7 +99,7 @@ final class PeerLink {
     var isEstablished: Bool { peer != nil && !isClosing }
 
     /// Sends the changes to the member table since the last time.
-    func tell(_ members: MemberTable) {
+    func sendChanges(_ members: MemberTable) {
         guard tableTold != members.version else { return }
         let lists = members.changes(since: tableTold)
         for rows in lists.dropLast() { send(.firstMembers(rows)) }

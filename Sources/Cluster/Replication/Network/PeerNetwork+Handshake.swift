@@ -245,7 +245,7 @@ extension PeerNetwork {
         keepMembers()
         if nodeIDs.fulfil(peer.identity.node) { keepCluster() }
         if link.isUpstream {
-            link.tell(members)
+            link.sendChanges(members)
         } else {
             dialAtOnce(peer.identity, now)
         }

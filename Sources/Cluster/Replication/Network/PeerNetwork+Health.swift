@@ -33,7 +33,7 @@ extension PeerNetwork {
                         + "repeats, check the network and the load of this node")
             }
         }
-        tendTunnels(now)
+        maintainTunnels(now)
         expelExpiredMembers(now)
         closeFormerReplicas(now)
     }
@@ -65,7 +65,7 @@ extension PeerNetwork {
         }
         guard members.version != before else { return }
         noteDepartures(since: before, now)
-        tellTable()
+        broadcastMembers()
         notify(.membersChanged)
     }
 

@@ -13,7 +13,7 @@ extension PeerNetwork {
         let before = members.version
         if members.admit(identity) {
             noteDepartures(since: before, now)
-            tellTable()
+            broadcastMembers()
         }
         addTarget(identity.address)
         notify(.membersChanged)
@@ -35,7 +35,7 @@ extension PeerNetwork {
         if options.weight != settings.placement.weight, options.weight > 0 { membership.stopDraining() }
         settings.placement = options
         guard statePlacement() else { return }
-        tellTable()
+        broadcastMembers()
         notify(.membersChanged)
     }
 
@@ -66,12 +66,12 @@ extension PeerNetwork {
         member.overdue.isSet && member.node != nodeID && downstream(from: member.replica) == nil
     }
 
-    func tellTable() {
+    func broadcastMembers() {
         notify(.statusChanged)
         // `FormatLevelKeeper` is about to close the links whose peers cannot read a new level.
         let isMixed = links.contains { $0.isEstablished && $0.protocolVersion < spokenProtocols.upperBound }
         let needed = isMixed ? members.entries.formatLevel.peerProtocol : 0
-        for link in links where link.isEstablished && link.protocolVersion >= needed { link.tell(members) }
+        for link in links where link.isEstablished && link.protocolVersion >= needed { link.sendChanges(members) }
     }
 
     /// Merges changes from a peer's table.
@@ -92,7 +92,7 @@ extension PeerNetwork {
         noteDepartures(since: before, now)
         noteOwnEntry(now)
         statePlacement()
-        tellTable()
+        broadcastMembers()
         notify(.membersChanged)
     }
 
@@ -126,12 +126,12 @@ extension PeerNetwork {
             members.expel(entry.replica, cut: latestStamp(entry.replica), isForced: isForced)
         }
         noteDepartures(since: before, now)
-        tellTable()
+        broadcastMembers()
         notify(.membersChanged)
     }
 
     func setRetired(_ isRetired: Bool, where isMeant: (MemberEntry) -> Bool) {
-        if members.raise(where: isMeant, { $0.retired.isSet = isRetired }) { tellTable() }
+        if members.raise(where: isMeant, { $0.retired.isSet = isRetired }) { broadcastMembers() }
     }
 
     /// Persists the member table if it has changed.

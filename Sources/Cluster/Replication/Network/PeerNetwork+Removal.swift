@@ -52,7 +52,7 @@ extension PeerNetwork {
         if witnesses.isEmpty, removalNotices.count > 1 {
             members.merge(membership.acceptNotices())
             noteOwnEntry(now)
-            tellTable()
+            broadcastMembers()
             return notify(.membersChanged)
         }
         let isHeard = links.contains { link in

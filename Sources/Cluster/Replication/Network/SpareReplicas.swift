@@ -169,7 +169,7 @@ final class SpareReplicas: PeerProtocol {
             // A gift on its way would be in no answer.
             if case .awaitingGift = step { return }
             spares.removeAll(where: Set(theirs).subtracting(section).contains)
-            link.tell(network.members)
+            link.sendChanges(network.members)
             link.send(.spares(.answer(number: number, giftMark: giftMark, owned: wanted.union(spares).sorted())))
         case .answer(let number, let giftMark, let owned):
             guard number == self.number, asked.contains(where: { $0.replica == peer.replica }) else { return }

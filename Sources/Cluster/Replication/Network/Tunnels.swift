@@ -48,7 +48,7 @@ extension PeerNetwork {
             now.monotonicMilliseconds + settings.timing.detector.suspectMilliseconds
     }
 
-    func tendTunnels(_ now: Moment) {
+    func maintainTunnels(_ now: Moment) {
         guard settings.timing.tunnelMilliseconds > 0, !isGone else { return }
         let former = exchange(&tunnels.outages, with: [:])
         for member in members.present where member.node != nodeID && isBroken(member, now) {

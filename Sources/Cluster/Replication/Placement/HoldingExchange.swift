@@ -26,7 +26,7 @@ struct HoldingExchange {
         guard !link.isUpstream else { return link.send(.holding(number: 0, network.holdings.own)) }
         link.receiving.question.sentNumber += 1
         // With the table, the peer stops applying the frames of departed replicas before it answers.
-        if asks { link.tell(network.members) }
+        if asks { link.sendChanges(network.members) }
         link.send(.holding(number: link.receiving.question.sentNumber, network.holdings.own))
         // Before the first report the position may be one of another backlog, if the peer's directory was restored.
         if !link.receiving.comparison.awaitsReport { link.receiving.owesAcknowledgement = true }

@@ -123,7 +123,7 @@ final class PlanFollower: PeerProtocol {
         let due = deadSinceMilliseconds.filter { mayBegin && now.monotonicMilliseconds - $0.value >= limit }
         var changed = rows.filter { $0.overdue.isSet ? $0.node == nodeID : due[$0.node] != nil }
         for index in changed.indices { changed[index].overdue.isSet.toggle() }
-        if network.members.merge(changed) { network.tellTable() }
+        if network.members.merge(changed) { network.broadcastMembers() }
         return limit > 0 ? known.union(due.keys) : []
     }
 }

@@ -112,7 +112,7 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
         }
         network.members.raise(where: { claims($0) != nil }) { $0.claims = claims($0).map(Claims.init) ?? $0.claims }
         changed = [:]
-        network.tellTable()
+        network.broadcastMembers()
     }
 
     // MARK: This node's claims

@@ -72,7 +72,7 @@ final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
             network.pace.flush(upTo: node.backlog.end)
             answer.isDurable = awaitsDisk
             answer.isIntact = isIntact
-            link.tell(network.members)
+            link.sendChanges(network.members)
             if awaitsDisk {
                 network.sendRevealing(.quorumAnswer(answer), on: link)
             } else {
@@ -121,7 +121,7 @@ final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
             lastNumber += 1
             for (member, partitions) in round.questions {
                 guard let link = network.downstream(from: member) else { continue }
-                link.tell(network.members)
+                link.sendChanges(network.members)
                 link.send(
                     .quorumQuestion(round: lastNumber, partitions: partitions, awaitsDisk: round.purpose == .writeBack))
             }

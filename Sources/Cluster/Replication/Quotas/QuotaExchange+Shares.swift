@@ -107,7 +107,7 @@ extension QuotaExchange {
         let own = network.identity
         if network.members.raiseShares(where: { $0.replica == own.replica && $0.incarnation == own.incarnation }, raise)
         {
-            network.tellTable()
+            network.broadcastMembers()
         }
     }
 
@@ -256,7 +256,7 @@ extension QuotaExchange {
             let time = latestMilliseconds(now)
             shares.shutOutMilliseconds[holder.node] = nil
             network.members.raiseShares(where: { $0.node == holder.node }) { $0.retiredMilliseconds = time }
-            network.tellTable()
+            network.broadcastMembers()
             if node.quotas.isUsed.load(ordering: .relaxed) {
                 log(
                     .notice,

@@ -79,7 +79,7 @@ struct Acknowledger {
         }
         guard link.receiving.owesAcknowledgement else { return }
         // The writer must know every claim that this node knows. An acknowledgement would overtake a waiting table.
-        link.tell(network.members)
+        link.sendChanges(network.members)
         guard link.stream.isEmpty else { return }
         link.receiving.owesAcknowledgement = false
         let applied = link.receiving.appliedPosition

@@ -68,7 +68,7 @@ extension Replicator {
                 ofJoiner: entry.replica, own: replica, announced: announcements)
             if missing.isEmpty, network.members.promote(entry.replica) { isChanged = true }
         }
-        if isChanged { network.tellTable() }
+        if isChanged { network.broadcastMembers() }
     }
 
     // MARK: leaving
@@ -101,7 +101,7 @@ extension Replicator {
         guard network.members.leave(replica) else { return }
         network.noteOff(nodeID)
         log(.notice, "every reachable member has this node's writes: it has left the cluster and can be stopped")
-        network.tellTable()
+        network.broadcastMembers()
         recount()
     }
 

@@ -22,8 +22,8 @@ extension Replicator {
         keepName(name)
         if name == replica { return }
         executor.enter(.goesOn(as: name))
-        for partition in 0..<Slots.partitionCount { executor.goOn(partition, as: name) }
-        node.goOn(as: name)
+        for partition in 0..<Slots.partitionCount { executor.switchReplica(partition, as: name) }
+        node.switchReplica(as: name)
         network.detector = FailureDetector(
             own: name, timing: settings.timing.detector, random: SeededRandom(seed: network.random.next()))
     }
@@ -65,7 +65,7 @@ extension Replicator {
                 continue
             }
             departures.dropStep(of: gone)
-            network.tellTable()
+            network.broadcastMembers()
         }
     }
 

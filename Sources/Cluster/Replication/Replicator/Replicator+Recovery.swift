@@ -152,13 +152,13 @@ extension Replicator {
         if let next, isSure {
             probe("a node that lost its partitions changes its replica id")
             log(.notice, "this node has lost its partitions, and continues as replica \(next). It accepts writes")
-            goOn(as: next, now)
+            switchReplica(as: next, now)
         } else if let next {
             log(
                 .warning,
                 "not all peers have answered: this node continues as replica \(next), so that no timestamp is "
                     + "used twice. It accepts writes; check that the other peers are running")
-            goOn(as: next, now)
+            switchReplica(as: next, now)
         } else if !isSure, recovery.isWhole {
             log(
                 .notice,
@@ -184,7 +184,7 @@ extension Replicator {
         if recovery.isWhole { return }
         recovery.resumableFrom = node.backlog.end + (recovery.disk == .lacking ? 1 : 0)
         if faults.contains(.resumesPastRecoveredWrites) { recovery.resumableFrom = node.backlog.end }
-        for link in network.upstreams { tellAll(link) }
+        for link in network.upstreams { scheduleVersionReport(link) }
     }
 
     /// The members get some time to give a spare.
@@ -208,7 +208,7 @@ extension Replicator {
         network.members.entries.contains { $0.replica == replica && $0.incarnation != network.incarnation }
     }
 
-    private func goOn(as free: Replica, _ now: Moment) {
+    private func switchReplica(as free: Replica, _ now: Moment) {
         if network.members.isFree(free) { probe("a replica id is reused") }
         let former = replica
         if network.members.isFree(free) { network.incarnation = Incarnation.next(network.incarnation) }

@@ -16,7 +16,7 @@ extension Replicator {
         link.isRemote = link.peer?.region != settings.region
         // Another run on the same copy may have used the same positions for other entries.
         let isCopy = recovery.isCopy && !faults.contains(.resumesFromCopy)
-        if let resume, !isCopy, resume >= recovery.resumableFrom, goOn(link, from: resume, now) {
+        if let resume, !isCopy, resume >= recovery.resumableFrom, resumeStream(link, from: resume, now) {
             link.sending.acknowledged = resume
         } else {
             link.sending.cursor = node.backlog.end
@@ -28,7 +28,7 @@ extension Replicator {
 
     /// Resumes the stream at a backlog position, from the log if necessary. Returns false if neither has it, or state
     /// transfer is cheaper.
-    private func goOn(_ link: PeerLink, from position: UInt64, _ now: Moment) -> Bool {
+    private func resumeStream(_ link: PeerLink, from position: UInt64, _ now: Moment) -> Bool {
         let choice = CatchUp.choose(
             position: position, windowRange: node.backlog.readableRange, places: node.backlog.log?.placesNow,
             dataBytes: UInt64(max(node.memory.storedBytes, 0)))
@@ -197,7 +197,7 @@ extension Replicator {
         }
         outgoing.removeAll()
         outgoing.shrink(to: 4 * framesMessageBytesMax)
-        if isLost, !goOn(link, from: link.sending.cursor, now) { jump(link) }
+        if isLost, !resumeStream(link, from: link.sending.cursor, now) { jump(link) }
         return hasMessage
     }
 
@@ -240,7 +240,7 @@ extension Replicator {
     }
 
     /// Sends the peer a version report before the next fence, because the stream does not carry all local writes.
-    func tellAll(_ link: PeerLink) {
+    func scheduleVersionReport(_ link: PeerLink) {
         link.sending.heartbeat = nil
         if link.sending.fromLog != nil { return jump(link) }
         link.send(.jumped(position: link.sending.cursor))

@@ -111,7 +111,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         #if DEBUG
             if Invariants.isObserved { moves.checkInvariants() }
         #endif
-        let timers = min(network.tendDirectLinks(now), network.nextTickMilliseconds(now))
+        let timers = min(network.maintainDirectLinks(now), network.nextTickMilliseconds(now))
         schedule.noteFullTurn(timersMilliseconds: timers, now)
         let next = min(timers, network.nextBatchMilliseconds)
         return hasMore ? now.monotonicMilliseconds : max(next, now.monotonicMilliseconds)

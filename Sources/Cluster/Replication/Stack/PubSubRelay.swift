@@ -68,7 +68,7 @@ final class PubSubRelay: PeerProtocol {
             node.listeners.interest.dropped.add(
                 queues.removeValue(forKey: link.number)?.messages.count ?? 0, ordering: .relaxed)
             if wasCurrent { forgetInterest(link) }
-        case .streamStarted(let link): tell(node.listeners.interest.everything(), link)
+        case .streamStarted(let link): sendInterest(node.listeners.interest.everything(), link)
         case .framesDue: passOnNews()
         case .streamApplied(let link): deliverMessages(link)
         case .heartbeatReceived(let heartbeat, let link):
@@ -98,7 +98,7 @@ final class PubSubRelay: PeerProtocol {
         for (message, _) in news.messages { network.pace.flush(upTo: message.position) }
         var undelivered = news.messages.reduce(0) { $0 + $1.nodes.count }
         for link in network.upstreams {
-            tell(news.changes, link)
+            sendInterest(news.changes, link)
             for (message, nodes) in news.messages where nodes.contains(where: { $0 == link.peer?.node }) {
                 if enqueue(message, link) { undelivered -= 1 }
             }
@@ -106,7 +106,7 @@ final class PubSubRelay: PeerProtocol {
         if undelivered > 0 { node.listeners.interest.dropped.add(undelivered, ordering: .relaxed) }
     }
 
-    private func tell(_ changes: [InterestChange], _ link: PeerLink) {
+    private func sendInterest(_ changes: [InterestChange], _ link: PeerLink) {
         for start in stride(from: 0, to: changes.count, by: InterestChange.perMessageMax) {
             link.send(.interest(Array(changes[start...].prefix(InterestChange.perMessageMax))))
         }

@@ -373,7 +373,7 @@ public struct CausalState: ~Copyable {
     }
 
     /// The node may have lost own writes and continues under another replica id, whose first frame has no predecessor.
-    public mutating func goOn(as replica: Replica) {
+    public mutating func switchReplica(as replica: Replica) {
         invariant(draftStamp.isZero, "another replica id in the middle of a frame")
         receiver.versions.advance(to: latestOwnStamp)
         self.replica = replica
@@ -383,7 +383,7 @@ public struct CausalState: ~Copyable {
         if !faults.contains(.inheritsFormerWrites) { joinedOwnStamp = latestOwnStamp }
         joinedOwnDependencies = VersionVector()
         if faults.contains(.dropsSnapshotDependencies) { dependencyChain.forget(replica) }
-        dependencyChain.goOn(as: replica)
+        dependencyChain.switchReplica(as: replica)
     }
 
     /// Forgets the cluster. The clock does not go back.

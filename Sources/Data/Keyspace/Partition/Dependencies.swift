@@ -30,7 +30,7 @@ struct Dependencies {
 
     /// Switches to a new replica id. A snapshot that began earlier may already hold frames of that id as a peer's; the
     /// next frame in the log builds on their dependencies.
-    mutating func goOn(as replica: Replica) {
+    mutating func switchReplica(as replica: Replica) {
         if let index = last(of: replica) { told = origins.remove(at: index).versions }
         startOver()
     }

@@ -86,7 +86,7 @@ public final class DirectClient<Locking: PartitionLocking> {
     /// The frames form a group, which the log replays whole or not at all.
     public func commit() {
         executor.commitHeld()
-        executor.tellOfFlush()
+        executor.announceFlush()
     }
 
     public func rollBack() {

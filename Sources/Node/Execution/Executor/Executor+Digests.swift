@@ -32,7 +32,7 @@ extension Executor {
             let outcome = KeyStates(states).adopt(
                 in: partitions[partition], limit: limit, adopted: &adopted, context, winsTie: winsTie)
             if case .joined(let count) = outcome, count > 0 { enterKeyStates(partition, adopted.view) }
-            tellListeners()
+            notifyListeners()
             return outcome
         }
     }

@@ -38,7 +38,7 @@ extension Executor {
             .indexWrittenKeys(on: node)
         partitions[index].pointee.closeEmptyDraft()
         node.memory.report(partitions[index])
-        tellListeners()
+        notifyListeners()
     }
 
     /// Frees memory until usage is under the limit. Returns true if nothing can be freed.

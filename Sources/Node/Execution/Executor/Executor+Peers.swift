@@ -101,7 +101,7 @@ extension Executor {
             &context.pointee)
         if outcome == .applied, node.backlog.log != nil { enter(.foreign, .empty, bytes, owned: copy) }
         if node.memory.limitBytes > 0 { node.memory.report(partitions[header.partition]) }
-        tellListeners()
+        notifyListeners()
         if partitions[header.partition].pointee.hasWaiters {
             hasMetWaiters = true
             node.listeners[header.partition].wakeStalledReaders(node.clientEvents)
@@ -125,7 +125,7 @@ extension Executor {
             if mayWrite(in: partition), partitions[partition].pointee.draftReceipt(for: stream, &context.pointee) {
                 commitOne(partition)
             }
-            tellListeners()
+            notifyListeners()
             locking.release(partition)
         }
     }

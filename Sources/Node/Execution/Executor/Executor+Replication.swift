@@ -54,7 +54,7 @@ extension Executor {
         enterWhole(partition)
         if partition == StoredCode.partition { rereadSystemDatabases() }
         node.memory.report(partitions[partition])
-        tellListeners()
+        notifyListeners()
     }
 
     /// Frees one slice of a dropped partition. Returns whether it was the last.
@@ -65,9 +65,9 @@ extension Executor {
         }
     }
 
-    public mutating func goOn(_ partition: Int, as replica: Replica) {
+    public mutating func switchReplica(_ partition: Int, as replica: Replica) {
         locking.acquire(partition)
-        partitions[partition].pointee.causal.goOn(as: replica)
+        partitions[partition].pointee.causal.switchReplica(as: replica)
         locking.release(partition)
     }
 
@@ -173,7 +173,7 @@ extension Executor {
         let state = body.view
         locking.acquire(partition)
         defer { locking.release(partition) }
-        defer { tellListeners() }
+        defer { notifyListeners() }
         let outcome =
             walk?.finish(limit: limit, context) ?? staged?.install(in: partitions[partition], limit: limit, context)
             ?? partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)

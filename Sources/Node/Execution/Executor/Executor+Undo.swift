@@ -19,7 +19,7 @@ extension Executor {
         reply.pointee.truncate(to: mark)
         monitoredCalls?.removeAll()
         context.pointee.announcements.removeAll { !$0.outlastsUndo }
-        tellListeners()
+        notifyListeners()
         // This thread may have compiled a library or a user that was just rolled back.
         if named.contains(StoredCode.partition) { rereadSystemDatabases() }
     }

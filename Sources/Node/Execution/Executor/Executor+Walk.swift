@@ -64,7 +64,7 @@ extension Executor {
             node.health.bigKeys.step(
                 in: partitions[index], databaseCount: node.clientDatabaseCount, dataBytes: node.memory.dataBytes)
         }
-        tellListeners()
+        notifyListeners()
         node.listeners[index].tick(nowMilliseconds: context.pointee.nowMilliseconds, node)
         locking.release(index)
         return hasMore

@@ -115,7 +115,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             partitions: partitions, node: node)
         guard command.pointee.hasKeys else {
             invoke(&call)
-            tellListeners()
+            notifyListeners()
             return call.effect
         }
         held = partitions(of: command, arguments)
@@ -181,7 +181,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         }
         if context.pointee.drafts { context.pointee.endDraft() }
         if !served.isEmpty, keyspaces.scope == nil { postServed() }
-        tellListeners(hasServed: serves)
+        notifyListeners(hasServed: serves)
         written.forEach {
             compactionRehearsal.run(in: partitions[$0])
             locking.release($0)
@@ -199,7 +199,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         frames.commit(partitions[index], context, isGrouped: false)
         if context.pointee.drafts { context.pointee.endDraft() }
         if node.memory.limitBytes > 0 { reportMemory(of: index) }
-        tellListeners()
+        notifyListeners()
     }
 
     /// Call before the first command of a batch.

@@ -11,7 +11,7 @@ import Synchronization
 extension Executor {
     /// `hasServed`: the blocked clients have already been served from this frame.
     @inline(__always)
-    public mutating func tellListeners(hasServed: Bool = false) {
+    public mutating func notifyListeners(hasServed: Bool = false) {
         if !context.pointee.announcements.isEmpty { handOutAnnouncements(hasServed) }
     }
 
@@ -30,15 +30,15 @@ extension Executor {
             case .written(QuotaLedger.database, let key):
                 if !node.quotas.isUsed.load(ordering: .relaxed) { node.quotas.isUsed.store(true, ordering: .relaxed) }
                 // Clients cache a budget's remainder under the same name.
-                tell(WaitedKey(database: QuotaLedger.database, name: key), true)
-            case .written(let database, let key): tell(WaitedKey(database: database, name: key), hasServed)
+                notifyWaiters(WaitedKey(database: QuotaLedger.database, name: key), true)
+            case .written(let database, let key): notifyWaiters(WaitedKey(database: database, name: key), hasServed)
             case .flushed(let partition):
                 let listeners = node.listeners[partition]
                 listeners.forgetTrackers(node)
                 for key in listeners.queues.keys.sorted() { listeners.askToLook(at: key, node.clientEvents) }
                 hasFlushed = true
                 node.listeners.replicas.noteFlush()
-                if partition == Slots.partitionCount - 1 { tellOfFlush() }
+                if partition == Slots.partitionCount - 1 { announceFlush() }
             case .conflict(let conflict): node.health.conflicts.add(conflict, now: node.process.steadyMilliseconds())
             case .event, .message: break
             }
@@ -57,7 +57,7 @@ extension Executor {
         context.pointee.announcements.removeAll(keepingCapacity: context.pointee.announcements.count < 1024)
     }
 
-    private func tell(_ key: WaitedKey, _ hasServed: Bool) {
+    private func notifyWaiters(_ key: WaitedKey, _ hasServed: Bool) {
         let partition = key.partition
         if partitions[partition].pointee.hasTrackers {
             node.listeners[partition].invalidate(key.name, writtenBy: writer, node)
@@ -71,7 +71,7 @@ extension Executor {
     }
 
     /// Called after the last partition of a flush, and at each tick in case a flush is slow or has lost its client.
-    public mutating func tellOfFlush() {
+    public mutating func announceFlush() {
         guard exchange(&hasFlushed, with: false), node.listeners.tracking.clientCount > 0 else { return }
         for loop in node.clientEvents.loops { node.clientEvents.post(.invalidateAll, to: loop) }
     }

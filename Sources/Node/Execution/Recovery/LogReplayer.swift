@@ -222,7 +222,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         case .goesOn(let next):
             guard next != replica else { return }
             formerReplicas.append(exchange(&replica, with: next))
-            forEachOwn { partitions[$0].pointee.causal.goOn(as: next) }
+            forEachOwn { partitions[$0].pointee.causal.switchReplica(as: next) }
         case .startsCounting(let partition):
             if isOwn(partition) { partitions[partition].pointee.startCounting() }
         case .cuts(let cut, let settleCut, let fences):

@@ -204,7 +204,7 @@ extension Executor {
 
     /// Called once a tick on one loop, so that libraries from peers and from the log appear in INFO before the first
     /// FCALL. Runs no Lua code. Returns whether there is work for `examineLibrary`.
-    public func lookAfterLibraries(steadyMilliseconds: Int64) -> Bool {
+    public func refreshLibraries(steadyMilliseconds: Int64) -> Bool {
         if node.scripts.libraries.generation != node.scripts.generation, locking.tryAcquire(StoredCode.partition) {
             withStoredCode { $0.readLibraries() }
             locking.release(StoredCode.partition)
@@ -226,7 +226,7 @@ extension Executor {
     }
 
     /// Once a tick: frees this thread's copies of deleted libraries and its garbage, and reports its memory.
-    public mutating func lookAfterScripts() {
+    public mutating func maintainScripts() {
         guard let (host, lua) = scripts else { return }
         if lua.libraries.isBehind, locking.tryAcquire(StoredCode.partition) {
             withStoredCode { lua.libraries.follow(generation: $0.readLibraries()) }

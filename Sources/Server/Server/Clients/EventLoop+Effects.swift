@@ -35,7 +35,7 @@ extension EventLoop {
         var route = route(command, arguments, connection)
         if hasTier, case .run = route, awaitsColdValues(of: command, arguments, connection) { return false }
         if session.pointee.consistency ?? limits.consistency != .local {
-            guard let decided = followQuorum(route, command: command, arguments: arguments, connection: connection)
+            guard let decided = executeWithQuorum(route, command: command, arguments: arguments, connection: connection)
             else { return false }
             route = decided
         }
@@ -52,7 +52,7 @@ extension EventLoop {
         let transaction = session.pointee.transaction
         let mark = reply.pointee.mark
         let modeBefore = session.pointee.replyMode
-        let effect = follow(route, command: command, arguments: arguments, connection: connection)
+        let effect = dispatch(route, command: command, arguments: arguments, connection: connection)
         auditIfNeeded(command, arguments, after: transaction, route: route, session: session)
         if case .host(.migrate(let request)) = effect {
             serve(.migrate(request), connection)
@@ -77,12 +77,12 @@ extension EventLoop {
         }
         connection.pointee.quorum?.finishCommand(route, since: mark, isAnswered: modeBefore == .on)
         if listens || session.pointee.tracking != nil, !flags.contains(.readOnly) {
-            followTracking(of: connection, replyStart: mark)
+            updateTracking(of: connection, replyStart: mark)
         }
         if remote.isBatchOpen, remote.isBatchComplete || connection.pointee.clientProtocol != nil {
             sendBatch(of: connection)
         }
-        if listens { deliverClientEvents() } else { followUsers() }
+        if listens { deliverClientEvents() } else { applyUserEdits() }
         return true
     }
 
@@ -97,7 +97,7 @@ extension EventLoop {
     }
 
     /// Nil if the command has to wait for other copies, and be routed again.
-    private func followQuorum(
+    private func executeWithQuorum(
         _ route: Route, command: Command.Reference?, arguments: Arguments,
         connection: UnsafeMutablePointer<ClientConnection>
     ) -> Route? {

@@ -39,7 +39,7 @@ extension EventLoop {
             scheduler.suspend(connection, for: .timer, untilMilliseconds: until)
         case .waitForPeers(let request): wait(request, connection)
         case .awaitVisibility(let wait):
-            follow(wait, untilMilliseconds: steadyMilliseconds + wait.timeoutMilliseconds, connection)
+            poll(wait, untilMilliseconds: steadyMilliseconds + wait.timeoutMilliseconds, connection)
         case .peers(let request) where request.repliesWhenDone:
             shared.peers.mailbox.post(.request(request, reply: reserveReply(connection)))
         case .peers(let request):
@@ -83,7 +83,7 @@ extension EventLoop {
 
     func readMailbox() {
         let messages = shared.mailboxes[index].takeAll()
-        followUsers()
+        applyUserEdits()
         for message in messages {
             switch message {
             case .adopt(let descriptor, let client): adopt(descriptor, client)
@@ -142,7 +142,7 @@ extension EventLoop {
         // The origins send their blocked commands elsewhere.
         for client in hosted.all where client.isBlocked { cancelHosted(client, .stopping) }
         for case let connection? in connections.slots {
-            lookAfterTokens(connection)
+            retryWaitForTokens(connection)
             // `drainHosted` closes these.
             if connection.pointee.hosted?.isRemote == true { continue }
             connection.pointee.isAwaitingSync = false

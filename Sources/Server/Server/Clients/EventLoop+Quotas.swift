@@ -19,7 +19,7 @@ extension EventLoop {
     }
 
     /// Retries the command if something has changed, and one last time when the wait times out.
-    func lookAfterTokens(_ connection: UnsafeMutablePointer<ClientConnection>) {
+    func retryWaitForTokens(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard case .tokens(let kept, let changeCount, let until) = connection.pointee.suspension else { return }
         if connection.pointee.peerHasClosed {
             connection.reply.pointee.error(

@@ -18,8 +18,8 @@ extension EventLoop {
         switch connection.pointee.suspension {
         case .admission: resume(connection)
         case .walk(let walk, let command): continueWalk(walk, of: command, connection)
-        case .tokens: lookAfterTokens(connection)
-        case .visibility(let wait, let until): follow(wait, untilMilliseconds: until, connection)
+        case .tokens: retryWaitForTokens(connection)
+        case .visibility(let wait, let until): poll(wait, untilMilliseconds: until, connection)
         case .peers(let wait) where wait.isSatisfied(on: node):
             wait.reply(to: connection, on: node)
             resume(connection)

@@ -40,9 +40,9 @@ extension EventLoop {
         counters.userCPUMicroseconds.store(times.userMicroseconds, ordering: .relaxed)
         counters.systemCPUMicroseconds.store(times.systemMicroseconds, ordering: .relaxed)
         executor.publishCounters()
-        executor.lookAfterScripts()
-        if index == 0, executor.lookAfterLibraries(steadyMilliseconds: now) { shared.scripts.askToExamineLibraries() }
-        executor.tellOfFlush()
+        executor.maintainScripts()
+        if index == 0, executor.refreshLibraries(steadyMilliseconds: now) { shared.scripts.askToExamineLibraries() }
+        executor.announceFlush()
         giveBackUnreached()
         // Strong writes evict nothing themselves.
         if index == 0, node.cluster.keyspaces.isInUse, takesWrites { _ = executor.isOutOfMemory() }

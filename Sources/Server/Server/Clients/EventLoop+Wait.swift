@@ -31,7 +31,7 @@ struct PeerWait {
 
 extension EventLoop {
     /// Polls, so that merging pays nothing for it, and less often the longer the writes take.
-    func follow(
+    func poll(
         _ wait: VisibilityWait, untilMilliseconds until: Int64, _ connection: UnsafeMutablePointer<ClientConnection>
     ) {
         var wait = wait

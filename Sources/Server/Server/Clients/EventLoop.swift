@@ -136,7 +136,7 @@ final class EventLoop {
             readClock()
             lookAtLog()
             if throttledUntilMilliseconds <= steadyMilliseconds { endThrottling() }
-            if spread.beginTurn() { followPlacement() }
+            if spread.beginTurn() { adoptPlacement() }
             // Send the replies that another thread's sync has made durable, before this turn writes more.
             if !scheduler.awaitingSync.isEmpty { sendSyncedReplies() }
             LoopCounters.bump(counters.turns, 1)

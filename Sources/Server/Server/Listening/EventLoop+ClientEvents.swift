@@ -21,10 +21,10 @@ extension EventLoop {
     /// Call only between two commands.
     @inline(__always)
     func deliverClientEvents() {
-        guard node.clientEvents.hasEvents(for: index) else { return followUsers() }
+        guard node.clientEvents.hasEvents(for: index) else { return applyUserEdits() }
         let events = node.clientEvents.takeAll(for: index)
         // A message that was published after a revocation must not arrive.
-        followUsers()
+        applyUserEdits()
         read(events)
     }
 

@@ -201,12 +201,12 @@ final class LogPump: @unchecked Sendable {
         let isWanted = isWanted.load(ordering: .sequentiallyConsistent)
         // Clear it before notifying, so that a loop that arrives now is notified by the next thread to leave.
         if isWanted { self.isWanted.store(false, ordering: .sequentiallyConsistent) }
-        if hasNews || isWanted { tellLoops(but: loop) }
-        if hasNews { tellThoseWhoWaitForPeers() }
+        if hasNews || isWanted { wakeLoops(but: loop) }
+        if hasNews { wakeDurabilityWaiters() }
     }
 
     /// Makes the loops with replies awaiting sync check the durable position again.
-    private func tellLoops(but loop: Int?) {
+    private func wakeLoops(but loop: Int?) {
         for (index, counters) in shared.counters.enumerated()
         where index != loop && counters.repliesAwaitingSync.load(ordering: .sequentiallyConsistent) > 0 {
             shared.mailboxes[index].post(.logDurable)
@@ -214,7 +214,7 @@ final class LogPump: @unchecked Sendable {
     }
 
     /// Wakes WAITAOF clients, and the peer thread, which sends durability acks and, under `fsync always`, frames.
-    private func tellThoseWhoWaitForPeers() {
+    private func wakeDurabilityWaiters() {
         for (index, counters) in shared.counters.enumerated()
         where counters.clientsWaiting.load(ordering: .sequentiallyConsistent) > 0 {
             shared.mailboxes[index].post(.peersAcknowledged)

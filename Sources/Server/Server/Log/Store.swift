@@ -162,7 +162,7 @@ final class Store: Sendable {
             start: found.start.from, origin: origin, replica: replica,
             leaseMilliseconds: Int64(identity.leaseUnixMilliseconds))
         let load = try loader.load(threads: Thread.coreCount, nowMilliseconds: SystemClock.wallMilliseconds)
-        shared.node.goOn(as: replica)
+        shared.node.switchReplica(as: replica)
         shared.node.cluster.holdings.resume(Holding(of: shared.node.partitions))
         do throws(StorageError) {
             try convertFormat()

@@ -101,7 +101,7 @@ public struct PeerOptions: Sendable {
     }
 
     /// The data directory lists peers, so the node keeps linking with them even without peer options.
-    mutating func goOnWithPeers(_ settings: Settings) throws(SettingsError) {
+    mutating func keepLinkingWithPeers(_ settings: Settings) throws(SettingsError) {
         switch access {
         case .open: return
         case .unasked:

@@ -55,7 +55,7 @@ public enum ServerMain {
         defer { tier?.removeFile() }
         chosen.tier = tier
         var peers = peers
-        if chosen.store?.remembersPeers == true { try peers.goOnWithPeers(settings) }
+        if chosen.store?.remembersPeers == true { try peers.keepLinkingWithPeers(settings) }
         chosen.peers = peers
         let runtime = try Runtime(chosen, logger)
         // After the runtime has blocked the signals, which would otherwise end the process through this thread.

@@ -55,7 +55,7 @@ extension EventLoop {
         }
         if key.link != .loopback, !request.isRelayed {
             node.cluster.routing.hostedRequests.add(1, ordering: .relaxed)
-            if !exchange(&spread.isInUse, with: true) { followPlacement() }
+            if !exchange(&spread.isInUse, with: true) { adoptPlacement() }
         }
         let client = openClient(key, address: request.clientAddress)
         client.phase = .running
@@ -83,7 +83,7 @@ extension EventLoop {
                 guard runHosted(command, arguments, connection) else { return .postponed }
                 return connection.pointee.isSuspended ? .suspended : .finished
             })
-        guard hasEnded else { return followWait(of: client) }
+        guard hasEnded else { return updateWait(of: client) }
         connection.pointee.quorum?.endRun()
         if connection.pointee.isSuspended { return }
         if connection.reply.pointee.hasOverflowed { connection.pointee.closesAfterReply = true }
@@ -112,7 +112,7 @@ extension EventLoop {
         return runSlowPath(command, arguments: arguments, connection: connection)
     }
 
-    func followWait(of client: HostedClient) {
+    func updateWait(of client: HostedClient) {
         if let quorum = client.connection.pointee.quorum, quorum.isAboutToAsk {
             for slot in client.session.laterSlots {
                 quorum.expectCommand(in: PartitionSet(Int(slot) / Slots.perPartition))

@@ -62,7 +62,7 @@ extension EventLoop {
 
     /// `Executor.follow`, and the routes that lead to other nodes.
     @inline(__always)
-    func follow(
+    func dispatch(
         _ route: Route, command: Command.Reference?, arguments: Arguments,
         connection: UnsafeMutablePointer<ClientConnection>
     ) -> Effect {
@@ -99,10 +99,10 @@ extension EventLoop {
     }
 
     /// The reply from `replyStart` on is held back only where nothing else holds it.
-    func followTracking(of connection: UnsafeMutablePointer<ClientConnection>, replyStart: ReplyWriter.Mark? = nil) {
+    func updateTracking(of connection: UnsafeMutablePointer<ClientConnection>, replyStart: ReplyWriter.Mark? = nil) {
         guard !connection.session.pointee.spread.isHosted else { return }
         let isHeld = connection.pointee.isSuspended || remote.isBatchOpen || connection.pointee.quorum?.mark != nil
-        remote.followTracking(of: connection.caller, replyStart: isHeld ? nil : replyStart)
+        remote.updateTracking(of: connection.caller, replyStart: isHeld ? nil : replyStart)
     }
 
     /// Suspends the client until its open batch has completed.
@@ -135,7 +135,7 @@ extension EventLoop {
         case .blocked(let untilMilliseconds):
             scheduler.suspend(connection, for: .remote(isBlocked: true), untilMilliseconds: untilMilliseconds)
             sendDeferredPushes(connection)
-            if let hosted = connection.pointee.hosted { followWait(of: hosted) }
+            if let hosted = connection.pointee.hosted { updateWait(of: hosted) }
             if connection.pointee.peerHasClosed || connection.pointee.hasEnded || connection.pointee.closesAfterReply {
                 abandonWait(connection)
             }
@@ -181,7 +181,7 @@ extension EventLoop {
     func stepRemote() {
         usesOtherNodes = true
         let now = steadyMilliseconds
-        followKeyspaces()
+        adoptKeyspaces()
         if node.cluster.source.generation != 0 { stepSource() }
         keyspaces.tick(now: now)
         homes.tick(now: now, isBusyHere: spread.hasScriptJobs)
@@ -202,7 +202,7 @@ extension EventLoop {
 
     // MARK: Spread data
 
-    func followPlacement() {
+    func adoptPlacement() {
         if let change = spread.adoptView(now: steadyMilliseconds) {
             usesOtherNodes = true
             links.requestLinks()
@@ -292,7 +292,7 @@ extension EventLoop {
     }
 
     /// A client that is blocked on CRDT keys under a new prefix would wait forever, or move an element there.
-    private func followKeyspaces() {
+    private func adoptKeyspaces() {
         let generation = node.cluster.keyspaces.generation
         guard generation != counters.keyspaceGeneration.load(ordering: .relaxed) else { return }
         let map = node.cluster.keyspaces.map

@@ -48,7 +48,7 @@ extension EventLoop {
         if job.needsDisk { connection.pointee.spendingPosition = node.backlog.end }
         if case .hostList(let requests) = job.effect { connection.pointee.deferredRequests = requests }
         renewUser(connection)
-        followTracking(of: connection)
+        updateTracking(of: connection)
         resume(connection)
     }
 }

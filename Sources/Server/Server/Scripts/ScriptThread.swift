@@ -82,7 +82,7 @@ final class ScriptThread {
         executor.parksPartitions = true
         while true {
             let hasExamined = executor.examineLibrary()
-            if hasExamined { executor.lookAfterScripts() }
+            if hasExamined { executor.maintainScripts() }
             guard let job = queue.takeJob(isExamining: hasExamined && shared.node.scripts.libraries.hasUnexamined)
             else {
                 if !hasExamined { sleep() }
@@ -93,7 +93,7 @@ final class ScriptThread {
             if case .handOver(let more) = job.effect { run(job, in: more.union(job.partitions), &executor) }
             if case .handOver = job.effect { run(job, in: .all, &executor) }
             job.needsDisk = exchange(&executor.context.pointee.quotas.needsDisk, with: false)
-            executor.lookAfterScripts()
+            executor.maintainScripts()
             executor.publishCounters()
             reserve(nil)
             shared.mailboxes[job.client.loop].post(.scriptEnded(job))

@@ -12,13 +12,13 @@ import A2TLS
 extension EventLoop {
     /// Call between reading and running, so that on every loop an edit applies to requests sent after its reply.
     @inline(__always)
-    func followUsers() {
+    func applyUserEdits() {
         if node.users.generation != usersGeneration { renewAllUsers() }
     }
 
     func endProbation() {
         guard exchange(&wasLoading, with: node.isLoading), !wasLoading else { return }
-        followUsers()
+        applyUserEdits()
         for case let connection? in connections.slots { connection.session.pointee.isOnProbation = false }
     }
 
