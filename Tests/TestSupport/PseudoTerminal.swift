@@ -85,7 +85,10 @@ public final class PseudoTerminal {
         let end = Date().addingTimeInterval(40)
         while true {
             try type(key)
-            do { return _ = try wait(for: text, seconds: 0.5) } catch {
+            do {
+                _ = try wait(for: text, seconds: 0.5)
+                return
+            } catch {
                 if Date() >= end { throw error }
             }
         }

@@ -134,6 +134,20 @@ enum CodeRules {
         .map { Violation(file, tokens[$0].line, "a tuple assignment: write one assignment per line") }
     }
 
+    /// Finds `return x = y`, which reads like a comparison and hides an assignment.
+    static func returnedAssignments(_ file: SourceFile) -> [Violation] {
+        let tokens = file.tokens
+        return tokens.indices.filter { start in
+            guard tokens[start].isWord("return") else { return false }
+            let line = tokens[(start + 1)...].prefix { !$0.startsLine && !$0.isSign("}") && !$0.isSign("{") }
+            // In `return if case .a = b`, the sign belongs to a pattern.
+            if line.contains(where: { $0.isWord("case") }) { return false }
+            let words = line.map { ($0.followsSpace ? " " : "") + ($0.kind == .literal ? "text" : $0.text) }.joined()
+            return [" = ", " += ", " -= "].contains(where: words.contains)
+        }
+        .map { Violation(file, tokens[$0].line, "an assignment is returned: put return on a line of its own") }
+    }
+
     static let unlabelledParametersMax = 3
 
     static func unlabelledParameters(_ file: SourceFile) -> [Violation] {

@@ -38,6 +38,17 @@ import Testing
     }
 
     @Test(
+        "Returned assignments",
+        arguments: [
+            ("if a { return b = 1 }", true), ("return b[i] += 1", true), ("return a == b", false),
+            ("return if case .a = b { 1 } else { 2 }", false),
+            ("return\nb = 1", false), ("return a.map { b = $0 }", false), (#"return "a = b""#, false),
+        ])
+    func returnedAssignments(text: String, isFound: Bool) {
+        #expect(lines(CodeRules.returnedAssignments(source(text))) == (isFound ? [1] : []))
+    }
+
+    @Test(
         "Parameters without a label",
         arguments: [
             ("func f<T>(_ a: T, _ b: (T, T), c: T,\n_ d: T, _ e: T) {}", true),

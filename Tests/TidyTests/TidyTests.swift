@@ -17,6 +17,7 @@ import Testing
 
     @Test("Each assignment has its own line") func tupleAssignments() {
         check(SourceTree.swift, CodeRules.tupleAssignments)
+        check(SourceTree.swift, CodeRules.returnedAssignments)
     }
 
     @Test("Long argument lists have labels") func unlabelledParameters() {

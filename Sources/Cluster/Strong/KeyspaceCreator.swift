@@ -178,7 +178,8 @@ struct KeyspaceCreator {
                     "keyspace \(open.definition.name) keeps its \(open.definition.scope) commits, although "
                         + "strong-commit is \(definition.scope): change the option, or create the keyspace again")
             }
-            return attempts[definition.name] = nil
+            attempts[definition.name] = nil
+            return
         }
         // Nodes with the same configuration take turns, so that their wishes rarely collide.
         let rank = Int64(node.memberNodes.count { $0 < node.id })

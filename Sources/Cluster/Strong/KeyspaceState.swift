@@ -88,7 +88,10 @@ public final class KeyspaceState {
     func spillIfPressed(_ context: UnsafeMutablePointer<ExecutionContext>) {
         guard let node, node.memory.hasTier else { return }
         reportMemory()
-        guard node.memory.isAbove(.writer) || node.memory.tier?.spillsAll == true else { return maySpill = true }
+        guard node.memory.isAbove(.writer) || node.memory.tier?.spillsAll == true else {
+            maySpill = true
+            return
+        }
         loader?.closeCollections()
         #if DEBUG
             partition.pointee.rehearseSpilling()

@@ -35,7 +35,10 @@ struct LargeFrames: Sendable {
 
     /// `records` is nil if they are not for peers.
     mutating func insert(_ records: LargeBody?, at positions: Range<UInt64>) {
-        guard let records else { return droppedEnd = max(droppedEnd, positions.upperBound) }
+        guard let records else {
+            droppedEnd = max(droppedEnd, positions.upperBound)
+            return
+        }
         // Writers of different partitions may arrive in another order than they reserved.
         let index = frames.firstIndex { $0.positions.lowerBound > positions.lowerBound } ?? frames.count
         frames.insert(Kept(positions: positions, records: records), at: index)

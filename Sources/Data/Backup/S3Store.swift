@@ -7,7 +7,10 @@ struct S3Store: ObjectStore {
     func write(_ name: String, next: () throws -> [UInt8]?) throws {
         let key = prefix + name
         var waiting = try [next(), next()].compactMap { $0 }
-        guard waiting.count == 2 else { return _ = try client.request("PUT", key, body: waiting.first ?? []) }
+        guard waiting.count == 2 else {
+            _ = try client.request("PUT", key, body: waiting.first ?? [])
+            return
+        }
         let started = try client.request("POST", key, query: ["uploads": ""], body: [])
         guard let upload = started.texts(of: "UploadId").first else {
             throw BackupFailure.unavailable("the store has not started the upload of \(key)")

@@ -63,7 +63,10 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
             let producer = try string()
             for _ in 0..<(try number()) {
                 let record = IdempotentAdd(producer: producer, idempotentID: try string(), entry: try id())
-                guard names.insert(record.lookupName).inserted, !cells.hasOverflowed else { return isWhole = false }
+                guard names.insert(record.lookupName).inserted, !cells.hasOverflowed else {
+                    isWhole = false
+                    return
+                }
                 append(IdempotentAdd.Target(record.entry), as: record.lookupName, &cells)
                 record.orderName.withView { cells.append($0) }
                 cells.append(.empty)

@@ -51,7 +51,10 @@ public struct CommandQueue {
     }
 
     public mutating func removeFirst() {
-        guard count > 1 else { return self = CommandQueue() }
+        guard count > 1 else {
+            self = CommandQueue()
+            return
+        }
         firstOffset += withFirst { $0.reduce(4) { $0 + 4 + $1.count } }
         count -= 1
     }

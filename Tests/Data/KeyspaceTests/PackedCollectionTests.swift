@@ -77,13 +77,17 @@ extension PartitionBench {
             let results = benches.map { bench -> [[UInt8]] in
                 bench.now += pause
                 bench.with([107]) { key in
-                    if action == 0 { return _ = key.delete() }
+                    if action == 0 {
+                        _ = key.delete()
+                        return
+                    }
                     if action == 1, key.exists { return key.setDeadline(milliseconds: bench.now + 900_000) }
                     name.withView { name in
                         text.withView { text in
                             if bench === benches[0], ClosedHash.set(0..<1, in: key, field: { _ in (name, text) }) != nil
                             {
-                                return directCount += 1
+                                directCount += 1
+                                return
                             }
                             key.makeCollection(.hash)?.set(name, to: .bytes(text))
                         }

@@ -72,7 +72,10 @@ public final class SimScheduler {
 
     private func resume(_ thread: SimThread) {
         guard let fiber = thread.fiber else { return }
-        guard !thread.isPaused else { return thread.hasMissedWakeUp = true }
+        guard !thread.isPaused else {
+            thread.hasMissedWakeUp = true
+            return
+        }
         thread.waitCount += 1
         record(UInt64(thread.number) ^ UInt64(nowNanoseconds) << 16)
         running = thread

@@ -114,7 +114,10 @@ public final class VotingWorld {
     public func run() {
         guard let application else { return fail("the application has been released") }
         for machine in machines { machine.start() }
-        guard run(milliseconds: 60_000, until: { application.isReady }) else { return stall = "no keyspace was opened" }
+        guard run(milliseconds: 60_000, until: { application.isReady }) else {
+            stall = "no keyspace was opened"
+            return
+        }
         hasFaults = true
         faults.scheduleNext()
         run(milliseconds: plan.faultsEndMilliseconds)

@@ -60,7 +60,10 @@ struct TerminalScreen {
     private func blanks(_ count: Int) -> [Cell] { Array(repeating: (" ", "0"), count: count) }
 
     private mutating func steer(_ command: Unicode.Scalar, _ argument: String) {
-        if command == "m" { return style = argument }
+        if command == "m" {
+            style = argument
+            return
+        }
         let count = Int(argument) ?? 1
         column = min(column, columns - 1)
         switch command {

@@ -54,7 +54,10 @@ final class PeerRepair {
     func fetch() {
         guard let source, source.last > log.last,
             let previous = log.outline.position(at: min(log.last.index, source.last.index))
-        else { return self.source = nil }
+        else {
+            self.source = nil
+            return
+        }
         log.send(.repair(log.promised, previous: previous, matched: max(source.matched, log.commit)), to: source.node)
     }
 

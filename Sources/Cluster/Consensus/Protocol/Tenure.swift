@@ -36,7 +36,10 @@ final class Tenure {
 
     /// `mayRest`: this node's files and runner have nothing to do.
     func tick(mayRest: Bool) {
-        if isIdle { return reportDueMilliseconds = min(reportDueMilliseconds, log.context.now) }
+        if isIdle {
+            reportDueMilliseconds = min(reportDueMilliseconds, log.context.now)
+            return
+        }
         ownership.tick()
         handOver.tick()
         if !handOver.isActive { changes.tick(dominantRegion: handOver.traffic.dominantRegion) }

@@ -70,7 +70,10 @@ public final class HostedSession {
         session.pointee.spread.strongAtOrigin = request.context.strongConverted
         session.pointee.spread.isRoutedAgain = request.isRoutedAgain
         session.pointee.spread.seesWholeKeyspace = !request.isRelayed
-        guard restorer.restore(request.context, to: session, reply: reply) else { return ending = .finished }
+        guard restorer.restore(request.context, to: session, reply: reply) else {
+            ending = .finished
+            return
+        }
         if !request.context.loadScripts(on: node) { ending = .needsScripts }
         // The origin asks again, until its FUNCTION LOAD has arrived.
         let needed = request.context.codeVersions
@@ -148,7 +151,10 @@ public final class HostedSession {
                 guard let command,
                     command.pointee.hasKeys || session.pointee.spread.isRoutedAgain
                         || [.anyNode, .select].contains(command.pointee.reach)
-                else { return isSupported = false }
+                else {
+                    isSupported = false
+                    return
+                }
                 session.pointee.transaction?.append(command, arguments)
             }
         }

@@ -435,7 +435,7 @@ public final class RemoteBatch {
 
     /// These pieces have not run, and their keys are elsewhere now. A watch has missed the writes since then.
     public func routeAgain(_ indexes: [Int]) {
-        if case .gathering = purpose { return pieces = [] }
+        if case .gathering = purpose { return pieces.removeAll() }
         for index in indexes {
             pieces[index].target = .routedAgain
             if pieces[index].watchRole != .none { answerWithoutWatch(index) }

@@ -340,7 +340,10 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         comparisons.running[index].questions[question].isAnswered = true
         var reader = ByteReader(body)
         let expiry = reader.zigzag()
-        if reader.isAtEnd { return comparisons.running[index].questions = [] }
+        if reader.isAtEnd {
+            comparisons.running[index].questions = []
+            return
+        }
         let versions = reader.versions()
         guard reader.isValid else { return network.fail(link, "a malformed digest") }
         let purpose = SurveyScheduler.Purpose.compare(

@@ -412,7 +412,10 @@ struct LinkPolicies {
 
     mutating func set(_ policy: LinkPolicy, for node: UInt8) {
         delays[node] = nil
-        if case .delay(let milliseconds) = policy { return delays[node] = milliseconds }
+        if case .delay(let milliseconds) = policy {
+            delays[node] = milliseconds
+            return
+        }
         if policy == .up { down.remove(node) } else { down.insert(node) }
         if policy == .block { blocked.insert(node) } else { blocked.remove(node) }
     }

@@ -92,7 +92,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         nextReviewMilliseconds = now.monotonicMilliseconds + reviewMilliseconds
         if !network.holdings.isSpread, isAwaitingStreams(now) { return }
         guard network.holdings.isSpread, !faults.contains(.servesBeforeCatchingUp) else {
-            return network.counters.freshness = .current
+            network.counters.freshness = .current
+            return
         }
         let awaited = awaitedHolders(now).filter { !caughtUpWith.contains($0.replica) }
         for holder in awaited { compare(holder.partitions, with: holder.replica, now) }

@@ -129,7 +129,8 @@ struct MoveReview<Locking: PartitionLocking> {
         if mayConfirm, awaited.isEmpty, !lacksWrites,
             replicator.departures.isEmpty || faults.contains(.skipsAbsentMembers)
         {
-            return next[partition] = .confirmed
+            next[partition] = .confirmed
+            return
         }
         if network.holdings.based.contains(partition) { next[partition] = .serving }
         wait(partition, next[partition] == .filling ? .base : .answers, next[partition] == .filling ? [] : awaited)
@@ -154,8 +155,14 @@ struct MoveReview<Locking: PartitionLocking> {
             if !holders.isEmpty { wait(partition, .holders, awaited) }
             return
         }
-        guard own[partition] == .leaving else { return next[partition] = .leaving }
-        if mayDrop(partition, &leaving) { return next[partition] = .absent }
+        guard own[partition] == .leaving else {
+            next[partition] = .leaving
+            return
+        }
+        if mayDrop(partition, &leaving) {
+            next[partition] = .absent
+            return
+        }
         let absent = members.filter { $0.link == nil }.map(\.node)
         wait(partition, absent.isEmpty && leaving.awaitingQuotas.contains(partition) ? .quotas : .settling, absent)
     }

@@ -75,7 +75,10 @@ final class PlanFollower: PeerProtocol {
     }
 
     private func noteReadiness() {
-        guard network.formation.isMember else { return network.counters.hasServedPlan = false }
+        guard network.formation.isMember else {
+            network.counters.hasServedPlan = false
+            return
+        }
         guard !network.counters.hasServedPlan else { return }
         let planned = PartitionSet(network.plan?.partitions(of: nodeID) ?? [])
         network.counters.hasServedPlan = planned.isSubset(of: network.holdings.own.takingClients)

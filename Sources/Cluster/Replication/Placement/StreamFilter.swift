@@ -73,7 +73,10 @@ struct SharedPass {
         let limit = network.sendableEnd
         guard network.holdings.isSpread, limit > end else { return }
         let links = Array(network.upstreams).filter { $0.sending.filter.isActive && $0.sending.cursor >= end }
-        guard links.count >= Self.linksMin, let start = links.map(\.sending.cursor).min() else { return end = limit }
+        guard links.count >= Self.linksMin, let start = links.map(\.sending.cursor).min() else {
+            end = limit
+            return
+        }
         let wanted = links.map(\.sending.filter.wanted)
         var positions = [ArraySlice<UInt64>](repeating: [], count: links.count)
         var buffer = ByteBuffer()

@@ -76,7 +76,10 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
         guard hasWork, now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
         // Every member stores and passes on each change, so a large cluster makes fewer.
         nextReviewMilliseconds = now.monotonicMilliseconds + 30 * Int64(network.detector.watched.count + 1)
-        guard let own = ownRow, !own.status.isGone else { return idleTableVersion = network.members.version }
+        guard let own = ownRow, !own.status.isGone else {
+            idleTableVersion = network.members.version
+            return
+        }
         followHolding(own)
         publish()
         let pending = PartitionSet((0..<Slots.partitionCount).filter(needsRead))

@@ -87,7 +87,10 @@ extension Replicator {
         probe("a copied directory waits for members")
         recovery.awaited = names
         // The connected members are about to answer.
-        if names.isEmpty { return recoveryGate = .recovering }
+        if names.isEmpty {
+            recoveryGate = .recovering
+            return
+        }
         let text =
             "the data directory of this node is a copy or was restored, and may lack later writes. Writes are "
             + "rejected until these members answer or are expelled (A2.EXPEL): \(names)"

@@ -112,7 +112,10 @@ extension Replicator {
     }
 
     func receive(_ phase: HoldingPhase, floor: Stamp, request: UInt64, _ link: PeerLink, _ now: Moment) {
-        if phase.isHeld { return link.receiving.question.stateSource = (phase, floor) }
+        if phase.isHeld {
+            link.receiving.question.stateSource = (phase, floor)
+            return
+        }
         probe("a requested partition has been dropped")
         repair.cancel(request: request, link: link.number)
         finishComparison(link, now)

@@ -74,7 +74,10 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     }
 
     private func resume(_ recovered: RecoveredState) {
-        guard let id = recovered.cluster.id else { return loading.hasStaleData = recovered.cluster.isLoading }
+        guard let id = recovered.cluster.id else {
+            loading.hasStaleData = recovered.cluster.isLoading
+            return
+        }
         let hasLostData = recovered.meters == .lostWithLog && !recovered.isCopy && executor.isUnused
         network.resume(recovered, in: id, hasLostData: hasLostData)
         let (cut, settleCut) = executor.commonCuts()

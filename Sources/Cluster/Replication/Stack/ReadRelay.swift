@@ -74,7 +74,10 @@ final class ReadRelay<Locking: PartitionLocking>: PeerProtocol {
     }
 
     private func advanceRound(_ now: Moment) {
-        guard isEvictionNear else { return round = .off }
+        guard isEvictionNear else {
+            round = .off
+            return
+        }
         let elapsedSeconds = (now.monotonicMilliseconds - roundStartMilliseconds) / 1000
         guard round == .off || elapsedSeconds >= 1 else { return }
         let seconds = wantedRoundSeconds()

@@ -149,7 +149,8 @@ public final class KeyFeed {
             let handle = source.key(name, database: database)
             guard handle.type != .quota else {
                 unfinished[key] = nil
-                return batch.failure = "a key under the prefix is a quota, which a strong keyspace cannot hold"
+                batch.failure = "a key under the prefix is a quota, which a strong keyspace cannot hold"
+                return
             }
             let copy = KeyCopy(handle, position: &unfinished[key])
             add(copy, of: handle, source)

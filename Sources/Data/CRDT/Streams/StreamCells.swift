@@ -241,7 +241,10 @@ public struct GroupProgress: StreamCellValue {
 
     public mutating func formUnion(_ other: GroupProgress) {
         guard other.epoch == epoch else { return }
-        if handedOut.spans.isEmpty { return handedOut = other.handedOut }
+        if handedOut.spans.isEmpty {
+            handedOut = other.handedOut
+            return
+        }
         for span in other.handedOut.spans { handedOut.insert(span.ids, lane: span.lane) }
     }
 

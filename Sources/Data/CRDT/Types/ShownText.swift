@@ -22,7 +22,8 @@ struct ShownText {
 
     mutating func patch(_ operations: [PatchOperation]) {
         if counted == nil, operations.count == 1, case .raise(let registers) = operations[0], !registers.isEmpty {
-            return raised += registers
+            raised += registers
+            return
         }
         var bytes = spelled ?? []
         raised = []

@@ -104,8 +104,14 @@ struct CollectionClear {
         guard collection.pointee.storage.packed.count >= cellsMin(&partition),
             !collection.pointee.storage.packed.isSmall,
             !collection.pointee.type.rules.hasStreamCells
-        else { return collection.pointee.hasSurvivedClear = false }
-        guard collection.pointee.hasSurvivedClear else { return collection.pointee.hasSurvivedClear = true }
+        else {
+            collection.pointee.hasSurvivedClear = false
+            return
+        }
+        guard collection.pointee.hasSurvivedClear else {
+            collection.pointee.hasSurvivedClear = true
+            return
+        }
         collection.unpackAll(where: { _ in true }, &partition)
     }
 

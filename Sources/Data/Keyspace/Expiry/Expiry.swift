@@ -24,7 +24,10 @@ extension Partition {
     }
 
     mutating func countBuckets(_ bytes: Int, of table: UnsafeMutablePointer<Table>) {
-        guard collection(of: table) == nil else { return ownedBytes += bytes }
+        guard collection(of: table) == nil else {
+            ownedBytes += bytes
+            return
+        }
         tableBytes += bytes
         mayResizeTables = true
     }

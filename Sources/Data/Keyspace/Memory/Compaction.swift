@@ -56,7 +56,10 @@ struct Compaction {
         var bytesLeft = bytesLeft
         var steps = 0
         while spansLeft > 0, bytesLeft > 0 {
-            guard steps < stepsMax else { return phase = .selecting(spansLeft: spansLeft, bytesLeft: bytesLeft) }
+            guard steps < stepsMax else {
+                phase = .selecting(spansLeft: spansLeft, bytesLeft: bytesLeft)
+                return
+            }
             spansLeft -= 1
             steps += 1
             let span = allocator.spans[spansLeft]

@@ -121,7 +121,10 @@ struct CellHead {
         let link = Self.read(&at, backwards: backwards)
         let sign = backwards ? -1 as Int64 : 1
         if isOfStream { serial &+= UInt64(bitPattern: sign) }
-        if link & 3 == 3 { return (self, at) = followLongLink(link >> 2, at, backwards: backwards) }
+        if link & 3 == 3 {
+            (self, at) = followLongLink(link >> 2, at, backwards: backwards)
+            return
+        }
         minor &+= UInt64(bitPattern: (link & 2 == 0 ? Int64(link & 1) : 1024) &* sign)
         var rest = link >> 4
         if link & 8 != 0 {

@@ -29,7 +29,10 @@ public struct History: Equatable, Sendable {
                         if state.lifetime.horizon(at: .min) != 0 { keptStrings += 1 }
                         return
                     }
-                    if partition.collections.contestedCells.contains(DatabaseKey(place)) { return keptStrings += 1 }
+                    if partition.collections.contestedCells.contains(DatabaseKey(place)) {
+                        keptStrings += 1
+                        return
+                    }
                     let living = state.living(at: partition.settleCut.unixMilliseconds)
                     // If the rest has expired since, the key waits for the sweep as a plain one would.
                     if state.modified <= partition.settleCut, living.cell.exists || entry.hasDeadline,

@@ -90,7 +90,10 @@ struct Meter {
                 runs.append(Run(first: time.steady, last: time.steady, count: tokens))
             }
         case .fixed(let end):
-            if time.stamp < end { return count += tokens }
+            if time.stamp < end {
+                count += tokens
+                return
+            }
             kind = .fixed(endUnixMilliseconds: rule.windowEnd(at: time.stamp))
             count = tokens
         case .bucket(let missing, let upTo, let lastUse):

@@ -276,7 +276,8 @@ extension QuotaHandle {
             let paid = roster.reaches(node) ? min(tokens, free) : 0
             if paid > 0 { give(tokens: paid, to: QuotaOwner(node)) }
             let goesOn = paid < tokens && roster.reaches(node) && account.share.tokens > 0
-            return account.demand.pledge = goesOn ? (node, tokens - paid) : nil
+            account.demand.pledge = goesOn ? (node, tokens - paid) : nil
+            return
         }
         guard Double(now.steady - account.demand.pledgedMilliseconds) >= recentMilliseconds, account.demand.lasting >= 1
         else { return }

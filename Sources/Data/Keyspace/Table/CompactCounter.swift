@@ -61,7 +61,10 @@ struct CompactCounter {
         var total = baseDot.isZero ? 0 : base
         var failed = false
         func add(_ amount: Int64?) {
-            guard let amount else { return failed = true }
+            guard let amount else {
+                failed = true
+                return
+            }
             let (sum, overflow) = total.addingReportingOverflow(amount)
             total = sum
             if overflow { failed = true }

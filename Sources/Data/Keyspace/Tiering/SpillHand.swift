@@ -82,7 +82,8 @@ public struct SpillSampler {
                 if slot.isPassedOver { return }
                 if slot.entry.isCold { return slot.passOver() }
                 guard let bytes = rule.eligibleBytes(of: slot.entry, database: database, in: partition) else {
-                    return hand.unsettledBytes += rule.unsettledBytes(ofIneligible: slot.entry)
+                    hand.unsettledBytes += rule.unsettledBytes(ofIneligible: slot.entry)
+                    return
                 }
                 hand.eligibleCount += 1
                 hand.eligibleBytes += bytes

@@ -105,7 +105,10 @@ public final class JoinWalk {
     }
 
     private func look(atOwn entry: Entry, _ place: CellPlace) {
-        if document.head.leavesAlone(entry) { return keptFrom = min(keptFrom, entry.stamp) }
+        if document.head.leavesAlone(entry) {
+            keptFrom = min(keptFrom, entry.stamp)
+            return
+        }
         if names.contains(StateExport.nameHash(place, salt: document.head.salt)) { return }
         if entry.isCold { coldStrings.add(entry) }
         guard let collection = collection(of: place) else { return differences.absent.append(keyNames.key(of: place)) }

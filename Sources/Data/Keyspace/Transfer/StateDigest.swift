@@ -35,7 +35,10 @@ public struct StateDigest: Equatable, Sendable {
         mutating func add(_ key: KeySum, at milliseconds: Int64) {
             guard key.isThere(at: milliseconds) else { return }
             sum &+= key.sum
-            guard key.database < Limits.databasesMax else { return systemRecords += 1 }
+            guard key.database < Limits.databasesMax else {
+                systemRecords += 1
+                return
+            }
             keys[key.type, default: 0] += 1
             if key.deadline != nil { volatileKeys += 1 }
         }

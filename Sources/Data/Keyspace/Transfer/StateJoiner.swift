@@ -261,7 +261,10 @@ struct StateJoiner {
             var position: UInt64? = 0
             while let at = position {
                 position = partition.pointee.visitCells(database, from: at) { place, entry in
-                    if head.leavesAlone(entry) { return keptFrom = min(keptFrom, entry.stamp) }
+                    if head.leavesAlone(entry) {
+                        keptFrom = min(keptFrom, entry.stamp)
+                        return
+                    }
                     if !names.contains(StateExport.nameHash(place, salt: head.salt)) {
                         doubtful.append(keyNames.key(of: place))
                     }

@@ -221,7 +221,8 @@ private func clientList(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func clientKill(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.count == 3 else {
-        return call.effect = .host(.clientKill(try ClientFilter(call, isForKill: true), repliesCount: true))
+        call.effect = .host(.clientKill(try ClientFilter(call, isForKill: true), repliesCount: true))
+        return
     }
     var filter = ClientFilter()
     filter.conditions = [.address(call.arguments[2].array)]

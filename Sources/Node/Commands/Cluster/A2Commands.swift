@@ -57,7 +57,8 @@ private func export(_ call: inout Invocation) throws(CommandError) {
     if call.arguments.count > 2 {
         guard call.arguments.count == 3, call.arguments.isWord(1, "keyspace") else { throw .syntax }
         guard call.partitions.isSingle else { throw .noSuchKeyspace }
-        return call.effect = .walk(ExportWalk(partition: 0))
+        call.effect = .walk(ExportWalk(partition: 0))
+        return
     }
     let partition = try call.arguments.number(
         1, below: Slots.partitionCount, "ERR partition must be between 0 and 255")
@@ -89,7 +90,10 @@ private final class ExportWalk: Walk {
 
     override func visit(_ visit: inout PartitionVisit) {
         isHeld = visit.hasData
-        guard isHeld else { return partition = nil }
+        guard isHeld else {
+            partition = nil
+            return
+        }
         var output = ByteBuffer(capacity: 16 * 1024)
         if !hasHead { export.writeHead(visit.partition, into: &output) }
         hasHead = true

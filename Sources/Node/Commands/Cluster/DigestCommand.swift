@@ -152,7 +152,8 @@ private final class DigestWalk: Walk {
             database = 0
             position = 0
             large = []
-            return scope.partition == nil ? advance() : (self.partition = nil)
+            if scope.partition == nil { advance() } else { self.partition = nil }
+            return
         }
         var bucketsLeft = visit.bucketsMax
         while bucketsLeft > 0 {

@@ -137,7 +137,8 @@ private func files(_ call: inout Invocation) throws(CommandError) {
     try call.requirePermission(for: "A2.EXPORT", "0")
     try call.checkDurable()
     if arguments.count == 2 {
-        return call.effect = .host(.files(.list(sinceUnixMilliseconds: try arguments.integer(1))))
+        call.effect = .host(.files(.list(sinceUnixMilliseconds: try arguments.integer(1))))
+        return
     }
     let offset = Int(try arguments.integer(2))
     let count = Int(try arguments.integer(3))

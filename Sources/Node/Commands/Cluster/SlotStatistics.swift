@@ -24,7 +24,8 @@ func slotStatistics(_ call: inout Invocation) throws(CommandError) {
         guard first <= last else {
             throw .built("ERR Start slot number \(first) is greater than end slot number \(last)")
         }
-        return call.effect = .walk(SlotCountWalk(own.filter { first...last ~= $0 }, database: call.session.database))
+        call.effect = .walk(SlotCountWalk(own.filter { first...last ~= $0 }, database: call.session.database))
+        return
     }
     guard arguments.isWord(2, "orderby") else { throw .badSubcommand(call) }
     guard arguments.isWord(3, "key-count") else { throw .fixed("ERR Unrecognized sort metric for ORDERBY.") }
@@ -73,7 +74,10 @@ private final class SlotCountWalk: Walk {
         for _ in 0..<visit.bucketsMax {
             let next = visit.visitKeys(database, from: position) { counts[Slots.slot(of: $0.name)] += 1 }
             position = next ?? 0
-            if next == nil { return partition = remaining.popLast() }
+            if next == nil {
+                partition = remaining.popLast()
+                return
+            }
         }
     }
 

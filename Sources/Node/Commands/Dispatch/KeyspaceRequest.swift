@@ -50,7 +50,10 @@ public final class PrefixSearch: Walk {
             let next = visit.visitKeys(definition.database, from: position) {
                 if definition.contains($0.name) { hasFoundKey = true }
             }
-            if hasFoundKey { return partition = nil }
+            if hasFoundKey {
+                partition = nil
+                return
+            }
             position = next ?? 0
             if next == nil { return advance() }
         }

@@ -202,7 +202,10 @@ public struct KeyspaceRoute {
 
     /// Nil stands for the CRDT keys.
     private mutating func note(_ found: Keyspace?) {
-        guard let found else { return touchesCRDTKeys = true }
+        guard let found else {
+            touchesCRDTKeys = true
+            return
+        }
         if let keyspace, keyspace !== found { refusal = .crossKeyspace }
         keyspace = found
     }

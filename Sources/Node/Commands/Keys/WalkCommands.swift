@@ -315,7 +315,8 @@ private final class FlushWalk: Walk {
     override func visit(_ visit: inout PartitionVisit) {
         if hasFlushedKeys, let indexingNode {
             visit.storedIndexes(indexingNode).remove { _ in true }
-            return partition = nil
+            partition = nil
+            return
         }
         visit.flush(databases)
         advance()

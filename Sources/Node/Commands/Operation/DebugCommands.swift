@@ -140,7 +140,10 @@ private final class PopulateWalk: Walk {
     override func visit(_ visit: inout PartitionVisit) {
         failure = node.shutGate.map { .built($0.text) } ?? (node.isLoading ? .loading : nil)
         if failure == nil, node.memory.isOverLimit { failure = .outOfMemory }
-        guard failure == nil else { return partition = nil }
+        guard failure == nil else {
+            partition = nil
+            return
+        }
         var bytesLeft = 1 << 16
         while let next = pending.last, next.partition == partition, bytesLeft > 0 {
             pending.removeLast()

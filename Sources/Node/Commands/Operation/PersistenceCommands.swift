@@ -63,7 +63,10 @@ private func save(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func saveInBackground(_ call: inout Invocation) throws(CommandError) {
-    if call.arguments.count == 2, call.arguments.isWord(1, "cancel") { return call.effect = .host(.cancelSave) }
+    if call.arguments.count == 2, call.arguments.isWord(1, "cancel") {
+        call.effect = .host(.cancelSave)
+        return
+    }
     let isScheduled = call.arguments.count == 2 && call.arguments.isWord(1, "schedule")
     if call.arguments.count > 1, !isScheduled { throw .syntax }
     try call.checkDurable()

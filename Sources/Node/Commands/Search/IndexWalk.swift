@@ -141,7 +141,8 @@ private final class IndexWalk: Walk {
             try step(visit)
         } catch {
             failure = error
-            return partition = nil
+            partition = nil
+            return
         }
         guard position == IndexPart.allPositions.upperBound else { return }
         position = 0
@@ -173,7 +174,10 @@ private final class IndexWalk: Walk {
 
     private func conclude(_ visit: PartitionVisit) throws(CommandError) {
         guard try task.prepareReply() else { return }
-        if removesDefinition, partition != StoredIndexes.partition { return partition = StoredIndexes.partition }
+        if removesDefinition, partition != StoredIndexes.partition {
+            partition = StoredIndexes.partition
+            return
+        }
         if removesDefinition { visit.storedIndexes(task.setting.node).remove { $0 == task.index.name } }
         partition = nil
     }

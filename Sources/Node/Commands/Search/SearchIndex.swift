@@ -82,7 +82,10 @@ struct StoredIndexes {
     /// Nil removes the field. Call `publish` after the last change.
     func set(_ kind: IndexDirectory.FieldKind, named name: [UInt8], to value: [UInt8]?) {
         ([kind.rawValue] + name).withView { field in
-            guard let value else { return _ = hash.makeCollection(.hash)?.remove(field) }
+            guard let value else {
+                _ = hash.makeCollection(.hash)?.remove(field)
+                return
+            }
             value.withView { hash.makeCollection(.hash)?.elementToChange(field).set(.bytes($0)) }
         }
     }

@@ -92,7 +92,10 @@ struct StreamTrim {
             isApproximate = arguments[end] == ByteView("~")
             end += 1
         }
-        guard isLength else { return bound = .lowest(try arguments.streamID(end)) }
+        guard isLength else {
+            bound = .lowest(try arguments.streamID(end))
+            return
+        }
         let length = try arguments.integer(end)
         guard length >= 0 else { throw .fixed("ERR The MAXLEN argument must be >= 0.") }
         bound = .length(Int(length))

@@ -14,7 +14,10 @@ public struct Forecast: Sendable {
 
     /// Nil: the space cannot run out.
     public mutating func note(freeBytes: Int?, nowMilliseconds now: Int64) {
-        guard let freeBytes else { return self = Forecast() }
+        guard let freeBytes else {
+            self = Forecast()
+            return
+        }
         self.freeBytes = max(freeBytes, 0)
         if let period = open, now - period.startMilliseconds >= Self.periodMilliseconds {
             peaks = peaks.suffix(Self.periodCount - 1) + [period.peak]

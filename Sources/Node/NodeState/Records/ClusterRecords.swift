@@ -60,7 +60,10 @@ public struct ClusterRecords: Equatable, Sendable {
     public func write(to hash: KeyHandle) {
         for (name, value) in fields.sorted(by: { $0.key < $1.key }) {
             name.withBytes { name in
-                guard !value.isEmpty else { return _ = hash.makeCollection(.hash)?.remove(name) }
+                guard !value.isEmpty else {
+                    _ = hash.makeCollection(.hash)?.remove(name)
+                    return
+                }
                 value.withBytes { hash.makeCollection(.hash)?.elementToChange(name).set(.bytes($0)) }
             }
         }

@@ -28,7 +28,10 @@ struct DocumentSet {
     }
 
     private mutating func grow(toWords count: Int) {
-        if words.isEmpty { return words = Array(repeating: 0, count: count) }
+        if words.isEmpty {
+            words = Array(repeating: 0, count: count)
+            return
+        }
         words += repeatElement(0, count: count - words.count)
     }
 
@@ -37,7 +40,10 @@ struct DocumentSet {
     }
 
     mutating func formUnion(_ other: DocumentSet) {
-        if words.isEmpty { return self = other }
+        if words.isEmpty {
+            self = other
+            return
+        }
         if words.count < other.words.count { grow(toWords: other.words.count) }
         for index in other.words.indices { words[index] |= other.words[index] }
     }

@@ -275,7 +275,8 @@ struct QueryBuilder {
             guard schema.field(named: name) == nil else {
                 throw SearchError("Property `\(name.shown)` already exists in schema")
             }
-            return query.vectors[vector].distanceName = name
+            query.vectors[vector].distanceName = name
+            return
         case "EF_RUNTIME" where hasGraph && isNearest, "BATCH_SIZE" where isNearest: isValid = value.integer ?? 0 > 0
         case "EPSILON" where hasGraph && !isNearest: isValid = value.number ?? 0 > 0
         case "HYBRID_POLICY" where isNearest: isValid = ["BATCHES", "ADHOC_BF"].contains(value.keyword)

@@ -74,9 +74,15 @@ struct QueryLexer {
         var touchesWord = if case .word = token { true } else { false }
         while offset < text.count {
             tokenStart = offset
-            if let next = scanToken(touchesWord: touchesWord) { return token = next }
+            if let next = scanToken(touchesWord: touchesWord) {
+                token = next
+                return
+            }
             offset = tokenStart + 1
-            guard isSeparator(text[tokenStart], touchesWord: touchesWord) else { return token = .unknown }
+            guard isSeparator(text[tokenStart], touchesWord: touchesWord) else {
+                token = .unknown
+                return
+            }
             if text[tokenStart].isSpace { touchesWord = false }
         }
         token = .end

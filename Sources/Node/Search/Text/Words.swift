@@ -17,7 +17,10 @@ extension [UInt8] {
     }
 
     mutating func lowercase() {
-        guard allSatisfy({ $0 < 128 }) else { return self = changingCase(toUpper: false) }
+        guard allSatisfy({ $0 < 128 }) else {
+            self = changingCase(toUpper: false)
+            return
+        }
         for index in indices where self[index] &- 65 < 26 { self[index] |= 32 }
     }
 

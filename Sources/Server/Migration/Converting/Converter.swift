@@ -323,7 +323,10 @@ public final class Converter {
             guard awaitWritable(), entry?.order?.attempt == report.order.attempt else { return false }
             var names: [[UInt8]] = []
             visit(partition) { visit in
-                guard visit.partition.pointee.phase.takesClients else { return position = nil }
+                guard visit.partition.pointee.phase.takesClients else {
+                    position = nil
+                    return
+                }
                 for _ in 0..<32 {
                     position = position.flatMap { start in
                         visit.visitKeys(definition.database, from: start) {

@@ -76,7 +76,8 @@ final class SourceClient {
 
     func advance(in migration: MigrationView, primaries: [SourcePrimary], now: Int64) {
         guard !isIdle, let batch = remote.batch else {
-            return sessions = sessions.filter { $0.value.link.failure == nil }
+            sessions = sessions.filter { $0.value.link.failure == nil }
+            return
         }
         if case .sent(let calls) = stage {
             let mustEnd = batch.mayBlock && (batch.interruption != nil || migration.stance != .forwards)

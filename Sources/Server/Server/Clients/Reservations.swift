@@ -34,7 +34,10 @@ struct Reservations {
     /// Nil when the holder is done.
     mutating func note(_ partitions: PartitionSet?, by holder: Holder, on node: Node, nowMilliseconds: Int64) {
         copiedKeys = node.scripts.copiedKeys.withLock { $0 }
-        guard holder == .scriptThread else { return ofPeers = partitions }
+        guard holder == .scriptThread else {
+            ofPeers = partitions
+            return
+        }
         ofScripts = partitions
         scriptSinceMilliseconds = partitions == nil ? nil : scriptSinceMilliseconds ?? nowMilliseconds
     }

@@ -99,11 +99,13 @@ final class IdentityKeeper: @unchecked Sendable {
             let now = max(readClock(buffer), monotonic + startOffsetMilliseconds)
             let usual = usualLease(nowMilliseconds: now, latestMilliseconds: max(latest, reservedMilliseconds))
             guard Int64(file.identity.leaseUnixMilliseconds) > usual + LeaseLength.millisecondsMax else {
-                return loweredAtMilliseconds = nil
+                loweredAtMilliseconds = nil
+                return
             }
             guard let loweredAt = loweredAtMilliseconds else {
                 buffer.leaseMilliseconds = min(buffer.leaseMilliseconds, usual)
-                return loweredAtMilliseconds = monotonic
+                loweredAtMilliseconds = monotonic
+                return
             }
             guard monotonic - loweredAt >= Self.loweringMilliseconds else { return }
             try write { $0.leaseUnixMilliseconds = UInt64(max(usual, buffer.leaseMilliseconds)) }

@@ -90,7 +90,10 @@ final class SentinelClient {
         if wanted.isEmpty { return }
         let isBraked = node.users.log.withLock { $0.hasGuessedEnough(session.pointee, nowMilliseconds: now) }
         let isRight = HMAC.areEqual(wanted.withBytes(SHA256.digest), SHA256.digest(password))
-        if !isBraked, isRight, user == ByteView("default") { return hasGivenPassword = true }
+        if !isBraked, isRight, user == ByteView("default") {
+            hasGivenPassword = true
+            return
+        }
         let event = AccessLog.Event(wrongPasswordOf: Array("(sentinel)".utf8), place: .topLevel)
         if let row {
             node.users.log.withLock { $0.add(event, session.pointee, row, nowMilliseconds: now) }

@@ -32,7 +32,10 @@ struct KeyPage {
     }
 
     mutating func enter() {
-        guard mode == .browsing, let row = tree.selected else { return mode = .browsing }
+        guard mode == .browsing, let row = tree.selected else {
+            mode = .browsing
+            return
+        }
         tree.move(by: 0)
         if row.isPrefix { tree.setOpen(!tree.isOpen(row)) } else { mode = .reading(firstRow: 0) }
     }

@@ -63,7 +63,10 @@ struct KeyTree {
     private mutating func layOut() {
         rows = []
         addRows(for: keys.indices, after: 0, depth: 0)
-        guard let chosenRow else { return selectedIndex = 0 }
+        guard let chosenRow else {
+            selectedIndex = 0
+            return
+        }
         selectedIndex =
             rows.firstIndex { $0.name == chosenRow.name && $0.isPrefix == chosenRow.isPrefix }
             ?? rows.lastIndex { $0.name.lexicographicallyPrecedes(chosenRow.name) } ?? 0

@@ -69,7 +69,10 @@ final class RDBWriter {
     }
 
     private func libraries(_ texts: [[UInt8]]) throws(ToolFailure) {
-        guard version >= 10 else { return librariesLeftOut += texts.count }
+        guard version >= 10 else {
+            librariesLeftOut += texts.count
+            return
+        }
         for text in texts { text.withView { RDBLayout.append(library: $0, to: &scratch) } }
         try flush()
     }

@@ -93,7 +93,10 @@ enum VisibleKeys {
         var countedBefore = Losses()
         try forEachCell(in: state, partition: partition, at: now, &countedBefore) { (cell) throws(ToolFailure) in
             if cell.place.isInCollection { return }
-            if !hidden.isEmpty, hidden.contains(DatabaseKey(cell.place)) { return losses.concurrentValues += 1 }
+            if !hidden.isEmpty, hidden.contains(DatabaseKey(cell.place)) {
+                losses.concurrentValues += 1
+                return
+            }
             try body(
                 VisibleKey(
                     database: cell.place.database, name: cell.place.key, value: .string(cell.value),
