@@ -86,6 +86,19 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A node that joins during a dispute copies one of the values, and has no vote", arguments: [1, 2])
+    func joiner(damaged: Int) {
+        simulate(Layout(regions: [2], options: Self.everySecond)) { cluster in
+            cluster.writePrices()
+            cluster.damagePrices(on: damaged)
+            for id in [1, 2] { cluster.awaitDisputes(keys.count, at: id) }
+            let before = [1, 2].map(cluster.copies)
+            cluster.join(inRegion: 0)
+            cluster.pass(milliseconds: 3000)
+            cluster.expect([1, 2].map(cluster.copies) == before, "the joiner has decided")
+        }
+    }
+
     @Test("Without a majority nothing changes until the operator chooses", arguments: [2, 3])
     func operatorChooses(nodeCount: Int) {
         simulate(Layout(regions: [nodeCount], options: Self.everySecond)) { cluster in

@@ -42,14 +42,16 @@ extension AntiEntropy {
         link.peer.flatMap { node.health.lastReport(of: $0.replica) }?.settings["version"]?.hasPrefix("0.10.") == true
     }
 
-    /// The number of nodes that hold the partition, reachable or not. When in doubt a member counts, which can only
-    /// prevent a majority. Nil while a peer runs 0.10, because such nodes may have copied the damage from each other.
+    /// Reachable or not. When in doubt a member counts, which can only prevent a majority.
+    private func otherHolders(of partition: Int) -> [MemberEntry] {
+        network.members.present.filter { $0.node != nodeID && network.holdings[$0.replica]?[partition].isHeld != false }
+    }
+
+    /// The number of nodes that hold the partition. Nil while a peer runs 0.10, because such nodes may have copied the damage
+    /// from each other.
     func voterCount(of partition: Int) -> Int? {
         guard !network.links.contains(where: { $0.isEstablished && breaksTiesBlindly($0) }) else { return nil }
-        let others = network.members.present.filter {
-            $0.node != nodeID && network.holdings[$0.replica]?[partition].isHeld != false
-        }
-        return 1 + Set(others.map(\.node)).count
+        return 1 + Set(otherHolders(of: partition).map(\.node)).count
     }
 
     /// A2.DISPUTES TAKE.
@@ -71,9 +73,10 @@ extension AntiEntropy {
         }
         for key in disputed where isWritten(key.key) { disputes.close(key, in: partition) }
         let agreed = disputed.filter { keys.own[$0]?.fingerprint == keys.theirs[$0] }
+        let voters = otherHolders(of: partition).map(\.incarnation)
         let news = (agreed + differing).filter { key in
-            let vote = Disputes.Vote(node: peer.node, fingerprint: keys.theirs[key])
-            return disputes.note(vote, on: key, own: keys.own[key], in: partition)
+            let vote = Disputes.Vote(node: peer.node, incarnation: peer.incarnation, fingerprint: keys.theirs[key])
+            return disputes.note(vote, on: key, own: keys.own[key], voters: voters, in: partition)
         }
         if !news.isEmpty {
             report(news, partition, peer)

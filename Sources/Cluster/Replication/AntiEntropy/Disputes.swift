@@ -6,10 +6,12 @@ import A2Base
 import A2CRDT
 import A2Keyspace
 import A2NodeState
+import A2PeerWire
 
 struct Disputes {
     struct Vote {
         let node: UInt8
+        let incarnation: UInt128
         /// Nil if the node lacks the key.
         let fingerprint: UInt128?
         /// A cell of the node that has the same stamp here, but another value.
@@ -20,6 +22,9 @@ struct Disputes {
         let key: DatabaseKey
         /// This node's copy, with which all votes were compared.
         let own: KeyDigest?
+        /// The incarnations of the other holders when the difference was found. A later holder has copied one of the disputed
+        /// values, so its vote proves nothing.
+        let voters: [UInt128]
         var votes: [Vote] = []
         /// The node that A2.DISPUTES TAKE has named.
         var chosenNode: UInt8?
@@ -27,8 +32,11 @@ struct Disputes {
         var hasDissent: Bool { votes.contains { $0.fingerprint != own?.fingerprint } }
 
         func hasMajority(_ fingerprint: UInt128?, of holderCount: Int) -> Bool {
-            let copies = votes.count { $0.fingerprint == fingerprint } + (own?.fingerprint == fingerprint ? 1 : 0)
-            return 2 * copies > holderCount
+            let otherCopies = votes.count { vote in
+                vote.fingerprint == fingerprint
+                    && voters.contains { Incarnation.isOfOneDirectory($0, vote.incarnation) }
+            }
+            return 2 * (otherCopies + (own?.fingerprint == fingerprint ? 1 : 0)) > holderCount
         }
     }
 
@@ -49,10 +57,13 @@ struct Disputes {
     }
 
     /// Returns whether the vote shows a difference that was not known.
-    mutating func note(_ vote: Vote, on key: DatabaseKey, own: KeyDigest?, in partition: Int) -> Bool {
+    mutating func note(_ vote: Vote, on key: DatabaseKey, own: KeyDigest?, voters: [UInt128], in partition: Int) -> Bool
+    {
         let dissents = vote.fingerprint != own?.fingerprint
         byPartition[partition].removeAll { $0.key == key && $0.own != own }
-        if dissents, wouldOpen(key, in: partition) { byPartition[partition].append(Dispute(key: key, own: own)) }
+        if dissents, wouldOpen(key, in: partition) {
+            byPartition[partition].append(Dispute(key: key, own: own, voters: voters))
+        }
         guard let index = byPartition[partition].firstIndex(where: { $0.key == key }) else { return dissents }
         var dispute = byPartition[partition][index]
         if dispute.votes.contains(where: { $0.node == vote.node && $0.fingerprint == vote.fingerprint }) {
