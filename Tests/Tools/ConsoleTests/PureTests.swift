@@ -86,14 +86,15 @@ import Testing
         for line in [
             "GET a", "CONFIG GET a", "KEYS *", "A2.DEBUG HELP", "ACL LOG", "A2.KEYSPACE LIST", "FUNCTION LIST",
             "MONITOR",
-            "EVAL_RO s 0", "COMMAND", "CLUSTER NODES", "SELECT 1",
+            "COMMAND", "CLUSTER NODES", "SELECT 1",
         ] { #expect(impact(line).onlyReads, "\(line)") }
         // These commands change something, and are as easily changed back.
         for line in [
             "CONFIG SET a b", "config rewrite", "A2.LINK 1 UP", "ACL SETUSER u off", "CLIENT KILL ID 1", "PUBLISH c m",
             "A2.KEYSPACE CREATE k PREFIX k:", "A2.MIGRATION CANCEL", "A2.RECORDS SET a b", "A2.RETIRE 2",
             "acl log reset",
-            "A2.CONFLICTS RESET", "A2.RELAY 2 2 A2.CONFLICTS RESET", "HOTKEYS START", "EVAL s 0", "SHUTDOWN ABORT",
+            "A2.CONFLICTS RESET", "A2.RELAY 2 2 A2.CONFLICTS RESET", "HOTKEYS START", "EVAL s 0", "EVAL_RO s 0",
+            "SHUTDOWN ABORT",
             "CLUSTER FAILOVER", "NO-SUCH-COMMAND",
         ] { #expect(!isDangerous(line) && !impact(line).onlyReads, "\(line)") }
     }

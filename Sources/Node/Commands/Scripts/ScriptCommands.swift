@@ -89,8 +89,9 @@ private func row(
     isReadOnly: Bool = false
 ) -> Command {
     let common: CommandFlags = [.noScript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys, .runsScript]
+    // A read-only script writes no key, but it can call commands such as SLOWLOG RESET.
     return Command(
-        name: name, arity: -3, impact: isReadOnly ? .reads : .writes,
+        name: name, arity: -3, impact: .writes,
         flags: common.union(isReadOnly ? .readOnly : .mayReplicate),
         keys: [KeySpec(countedAt: 2, isReadOnly ? "RO ACCESS" : "RW ACCESS UPDATE")], arguments: arguments,
         summary: summary, since: since, group: "scripting",
