@@ -26,11 +26,14 @@ extension SimulatedCluster {
         simulate(Layout(regions: [1])) { cluster in
             let client = cluster.client(1)
             client.call("FLUSHALL")
-            client.run(Array(repeating: "SCRIPT FLUSH".words, count: 1001))
+            for _ in 0..<7 { cluster.client(1).run(Array(repeating: "SCRIPT FLUSH".words, count: 143)) }
             cluster.expect(cluster.auditCounts == ["FLUSHALL": 1, "SCRIPT FLUSH": 1001], "repetitions are not counted")
+            client.call("SCRIPT KILL")
             client.run((0..<1001).map { ["SCRIPT", "FLUSH", "\($0)"] })
             let counts = cluster.auditCounts
-            cluster.expect(counts.count == 1000 && counts["FLUSHALL"] == 1, "the flood has displaced FLUSHALL")
+            cluster.expect(
+                counts.count == 1000 && counts["FLUSHALL"] == 1 && counts["SCRIPT KILL"] == 1,
+                "the flood has displaced others")
         }
     }
 }

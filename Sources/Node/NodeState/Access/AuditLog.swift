@@ -14,19 +14,25 @@ public struct AuditEntry: Sendable {
     public let address: String
     public let command: String
     public let outcome: Outcome
-    /// How often the client has done this in a row, from `unixMilliseconds` on.
+    /// How often the user has done this in a row from that host, from `unixMilliseconds` on.
     public fileprivate(set) var count = 1
 
     /// A later repetition gets an entry of its own, so that its time is known.
     public static let repeatMillisecondsMax: Int64 = 60_000
 
     fileprivate func isRepeated(by next: AuditEntry) -> Bool {
-        user == next.user && address == next.address && command == next.command && outcome == next.outcome
+        user == next.user && host == next.host && command == next.command && outcome == next.outcome
             && 0...Self.repeatMillisecondsMax ~= next.unixMilliseconds &- unixMilliseconds
     }
 
-    /// The user and the name of the command.
-    fileprivate var source: [String] { [user, command.prefix { $0 != " " }.lowercased()] }
+    /// A client may use several connections.
+    private var host: Substring { address[..<(address.lastIndex(of: ":") ?? address.endIndex)] }
+
+    /// The user, the name of the command, and its subcommand or first argument.
+    fileprivate var source: [String] {
+        let words = command.split(separator: " ", maxSplits: 2).map { $0.lowercased() }
+        return [user] + (words + ["", ""]).prefix(2)
+    }
 
     /// Any client can cause these at will.
     fileprivate var isRefusal: Bool { outcome == .rejected || outcome == .loginFailed }
@@ -53,13 +59,12 @@ extension AuditEntry {
     }
 }
 
-/// The entries that a node keeps in memory. The user and command with the most entries make room, so that a flood of one
-/// command displaces no other.
+/// The entries that a node keeps in memory. When they are too many, the busiest user loses the oldest entry of their most
+/// frequent command, so that a flood displaces only itself.
 private struct KeptEntries {
     private(set) var entries: [AuditEntry] = []
-    /// The `source` of each entry, and how many entries each source has.
+    /// The `source` of each entry.
     private var sources: [[String]] = []
-    private var counts: [[String]: Int] = [:]
 
     private static let countMax = 1000
 
@@ -71,12 +76,15 @@ private struct KeptEntries {
         let source = entry.source
         entries.append(entry)
         sources.append(source)
-        counts[source, default: 0] += 1
-        guard entries.count > Self.countMax, let most = counts.values.max(),
-            let index = sources.firstIndex(where: { counts[$0] == most })
-        else { return }
-        entries.remove(at: index)
-        counts[sources.remove(at: index)] = most > 1 ? most - 1 : nil
+        guard entries.count > Self.countMax else { return }
+        var candidates = Array(entries.indices)
+        for level in source.indices {
+            let groups = Dictionary(grouping: candidates) { sources[$0][level] }.values
+            // Of equal groups, that with the oldest entry counts as larger.
+            candidates = groups.max { ($0.count, $1[0]) < ($1.count, $0[0]) } ?? candidates
+        }
+        entries.remove(at: candidates[0])
+        sources.remove(at: candidates[0])
     }
 }
 
