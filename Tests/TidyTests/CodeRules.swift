@@ -134,6 +134,19 @@ enum CodeRules {
         .map { Violation(file, tokens[$0].line, "a tuple assignment: write one assignment per line") }
     }
 
+    static func topLevelTypes(in file: SourceFile) -> [String] {
+        var depth = 0
+        var names: [String] = []
+        for (token, next) in zip(file.tokens, file.tokens.dropFirst()) {
+            if token.isSign("{") { depth += 1 }
+            if token.isSign("}") { depth -= 1 }
+            if depth == 0, ["struct", "class", "enum", "protocol"].contains(where: token.isWord) {
+                names.append(next.text)
+            }
+        }
+        return names
+    }
+
     /// Finds `return x = y`, which reads like a comparison and hides an assignment.
     static func returnedAssignments(_ file: SourceFile) -> [Violation] {
         let tokens = file.tokens

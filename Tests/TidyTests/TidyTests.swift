@@ -20,6 +20,16 @@ import Testing
         check(SourceTree.swift, CodeRules.returnedAssignments)
     }
 
+    @Test("No two top-level types share a name, apart from those of the library that applications import")
+    func typeNames() {
+        var paths: [String: Set<String>] = [:]
+        for file in SourceTree.swift where file.path.hasPrefix("Sources/") && file.target != "Client" {
+            for name in CodeRules.topLevelTypes(in: file) { paths[name, default: []].insert(file.path) }
+        }
+        #expect(paths.count > 1000)
+        #expect(paths.filter { $0.value.count > 1 } == [:])
+    }
+
     @Test("Long argument lists have labels") func unlabelledParameters() {
         check(SourceTree.swift, CodeRules.unlabelledParameters)
     }
