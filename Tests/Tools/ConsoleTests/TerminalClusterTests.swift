@@ -100,7 +100,9 @@ import Testing
         _ = try trio.call(1, "A2.DEBUG", "CORRUPT", "cart:17")
         try stage.terminal.wait(for: "1 diverged")
         _ = try trio.call(1, "A2.SYNC")
-        try stage.terminal.wait(for: "keys-diverged on node-2, equal")
+        // The other nodes report the key too, if they compare it before it is repaired.
+        try stage.terminal.wait(for: "keys-diverged on node-")
+        try stage.terminal.wait(for: ", equal")
         for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "BLOCK") }
         try stage.terminal.wait(for: "node-3 cut off")
         // The status gives way to what is typed, and comes back.

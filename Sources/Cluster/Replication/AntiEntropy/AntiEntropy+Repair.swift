@@ -78,10 +78,8 @@ extension AntiEntropy {
             let vote = Disputes.Vote(node: peer.node, incarnation: peer.incarnation, fingerprint: keys.theirs[key])
             return disputes.note(vote, on: key, own: keys.own[key], voters: voters, in: partition)
         }
-        if !news.isEmpty {
-            report(news, partition, peer)
-            askForVotes(in: partition)
-        }
+        report(news.filter { !disputed.contains($0) }, partition, peer)
+        if !news.isEmpty { askForVotes(in: partition) }
         comparisons.running[comparison].lostKeys = Set(
             disputes.keys(lostTo: peer.node, in: partition, holderCount: voterCount(of: partition)))
 
@@ -107,6 +105,7 @@ extension AntiEntropy {
     }
 
     private func report(_ keys: [DatabaseKey], _ partition: Int, _ peer: PeerIdentity) {
+        guard !keys.isEmpty else { return }
         probe("digests reveal differing keys")
         network.counters.divergedKeys &+= UInt64(keys.count)
         let shown = keys.prefix(5).map { String(decoding: $0.key, as: UTF8.self) }.joined(separator: ", ")
