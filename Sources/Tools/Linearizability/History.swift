@@ -19,7 +19,7 @@ public enum Operation: Hashable, Sendable {
     case push(Int64)
     /// Returns the element, or nothing after the timeout.
     case pop
-    /// The server puts back an element that it popped for a client that has disconnected.
+    /// The server puts back an element that it popped for a client that has disconnected, or has got UNCERTAIN.
     case putBack
     /// Returns all balances. The Lua form does nothing if the balance would become negative.
     case transfer(from: Int, to: Int, amount: Int64, allowsDebt: Bool)

@@ -121,6 +121,8 @@ final class CheckedClient {
         } else {
             if code != "UNCERTAIN" { setup.recorder.recordUnexpected(reply.errorText ?? "\(object.kind): \(reply)") }
             record(operation, .unknown)
+            // If the pop's reply arrives after the node has answered UNCERTAIN, it puts the element back.
+            if operation == .pop { record(.putBack, .unknown) }
         }
         return false
     }
