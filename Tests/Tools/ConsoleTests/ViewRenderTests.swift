@@ -336,7 +336,7 @@ import Testing
             a2 top · 3 nodes · 16:00:00Z                                                                                  1 diverged
             ! link-down on node-2: no link with node-3. Next: check that node, and the network between the peer ports. See: a2 help
               partition
-            ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or press r
+            ! cart:17 differs on node-3 after the same writes; a majority, if any, repairs it, or press r
 
               NODE       STATE  CMDS/S  LAST 1 MIN       P50    P99  ERRORS/S     LAG        MEMORY  DISK FREE  KEYS  DATA
             > node-1.eu  up        340    ▁▁▁▁▅▅▁▁▇▇  1.5 µs  48 µs       0.4  210 ms  2.1 MB (52%)    30.0 GB  1200  equal
@@ -371,7 +371,7 @@ import Testing
             ! node-3 (127.0.0.1:7003) is down for 12.3 s: cannot connect: Connection
               refused; start it again or, if its machine is lost, run a2 cluster replace
               node-3
-            ! cart:17 differs on node-3 after the same writes; the next comparison repairs
+            ! cart:17 differs on node-3 after the same writes; a majority, if any, repairs
               it, or press r
             ! node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its
               client address with --node
@@ -404,7 +404,7 @@ import Testing
 
             a2 top · 3 nodes · 16:00:00Z                                                   1 cut off, 1 diverged
             ! isolated on node-3: it reaches no peer. Next: repair the network
-            ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or press r
+            ! cart:17 differs on node-3 after the same writes; a majority, if any, repairs it, or press r
 
               NODE       STATE    CMDS/S  LAST 1 MIN      P99  ERRORS/S     LAG        MEMORY  DISK FREE  KEYS
             > node-1.eu  up          340    ▁▁▁▁▅▅▁▁▇▇  48 µs       0.4    1 ms  2.1 MB (52%)    30.0 GB  1200

@@ -11,7 +11,7 @@ extension ViewTop {
         let reported = findings.filter { $0.code == .nodeUnreachable }.map(\.subject)
         var found = reading.nodes.indices.filter { !reported.contains(reading.nodes[$0].label) }.compactMap(absence)
         found += cells(findings.filter(\.isProblem))
-        found += divergence(advice: "the next comparison repairs it, or \(hasKeys ? "press r" : "run @all A2.SYNC")")
+        found += divergence(advice: "a majority, if any, repairs it, or \(hasKeys ? "press r" : "run @all A2.SYNC")")
         if !reading.unaddressed.isEmpty { found += reading.remarks.suffix(reading.unaddressed.count).flatMap(\.cells) }
         return found + cells(findings.filter { !$0.isProblem })
     }
