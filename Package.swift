@@ -50,8 +50,13 @@ let modules: [Module] = [
     .swift("Node/JSON", .pure, .hot, uses: ["NodeState", "CIntrinsics"], isOptimizedInTests: false),
     .swift("Node/Search", .pure, .hot, uses: ["Base", "CIntrinsics", "CText"], isOptimizedInTests: false),
     .swift(
-        "Node/Commands", .pure, .hot, uses: ["JSON", "Search", "CIntrinsics", "CLua", "CXXHash"],
+        "Node/Commands", .pure, .hot, uses: ["JSON", "Search", "CLua"],
         isOptimizedInTests: false),
+    .swift("Node/KeyCommands", .pure, .hot, uses: ["Commands", "CIntrinsics", "CXXHash"], isOptimizedInTests: false),
+    .swift(
+        "Node/CollectionCommands", .pure, .hot, uses: ["Commands", "CIntrinsics", "CXXHash"], isOptimizedInTests: false),
+    .swift("Node/AdminCommands", .pure, .cold, uses: ["Commands"]),
+    .swift("Node/AllCommands", .pure, .cold, uses: ["KeyCommands", "CollectionCommands", "AdminCommands"]),
     .swift("Node/Execution", .pure, .hot, uses: ["Commands", "CLua"]),
 
     .swift("Cluster/Replication", .pure, .hot, uses: ["Execution", "Zstd"]),
@@ -61,7 +66,7 @@ let modules: [Module] = [
     .swift("Server/Migration", .system, .hot, uses: ["Strong", "RESPClient"]),
     .swift(
         "Server/Server", .system, .hot,
-        uses: ["Replication", "Strong", "Backup", "Tier", "Migration", "GRPC", "Uring", "CYAML"]),
+        uses: ["Replication", "Strong", "AdminCommands", "Backup", "Tier", "Migration", "GRPC", "Uring", "CYAML"]),
 
     .swift("Tools/Client", .system, .hot, uses: ["RESPClient"]),
     .swift("Tools/ToolSupport", .system, .cold, uses: ["RESPClient", "Storage", "Keyspace"]),
@@ -72,8 +77,10 @@ let modules: [Module] = [
     .swift("Tools/Bench", .system, .cold, uses: ["LoadGenerator", "Linearizability"]),
     .swift("Tools/Console", .system, .cold, uses: ["Commands", "RESPClient", "Gzip", "CEdit"]),
     .c("Tools/Guides", .pure),
-    .swift("Tools/Manual", .pure, .cold, uses: ["Commands", "Guides"]),
-    .executable("a2", uses: ["Server", "Admin", "Bench", "Console", "Manual"]),
+    .c("Tools/Kubernetes", .pure),
+    .swift(
+        "Tools/Manual", .system, .cold, uses: ["Admin", "Bench", "Console", "AdminCommands", "Guides", "Kubernetes"]),
+    .executable("a2", uses: ["Server", "Manual", "AllCommands"]),
 
     .testLibrary("TestSupport", uses: ["Base"]),
     .testC("CFibers"),
@@ -89,7 +96,7 @@ let modules: [Module] = [
     .tests("Data/KeyspaceTests", uses: ["Keyspace", "TestSupport"]),
     .tests("Data/StorageTests", uses: ["Simulator", "TestSupport", "CIntrinsics"]),
     .tests("Data/TierTests", uses: ["Tier", "TestSupport"]),
-    .tests("Node/CommandsTests", uses: ["Replication", "Strong", "TestSupport"]),
+    .tests("Node/CommandsTests", uses: ["AllCommands", "Replication", "Strong", "TestSupport"]),
     .tests("Cluster/ConsensusTests", uses: ["Simulator", "TestSupport"]),
     .tests("Cluster/ReplicationTests", uses: ["Simulator", "TestSupport"]),
     .tests("Cluster/SimulatorTests", uses: ["Simulator", "TestSupport"]),
@@ -102,7 +109,8 @@ let modules: [Module] = [
     .tests("Tools/ConsoleTests", uses: ["Console", "TestSupport"]),
     .tests("Tools/ManualTests", uses: ["Manual", "TestSupport"]),
     .tests(
-        "EndToEndTests", uses: ["Simulator", "TestSupport"], excludes: ["IntendedDifferences.md", "Scripts", "Shims"]),
+        "EndToEndTests", uses: ["Manual", "Simulator", "TestSupport"],
+        excludes: ["IntendedDifferences.md", "Scripts", "Shims"]),
     .tests("TidyTests", uses: ["Commands"]),
 ]
 
@@ -180,6 +188,8 @@ struct Module {
     func target(among modules: [Module]) -> Target {
         var reached = Set(uses)
         for module in modules.reversed() where reached.contains(module.name) { reached.formUnion(module.uses) }
+        // The linker needs the rows of the command table; see `linkedCommandRows`.
+        if case .tests = kind, reached.contains("Commands") { reached.insert("AllCommands") }
         let dependencies = reached.sorted().map { Target.Dependency.target(name: "A2" + $0) }
         return switch kind {
         case .c(let libraries):

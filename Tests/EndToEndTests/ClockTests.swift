@@ -14,7 +14,7 @@ import Testing
     private func hasRoundTrip(_ client: RESPClient) throws -> Bool {
         let fields = try client.call("A2.PEERS").elements?.first?.elements ?? []
         let name = fields.firstIndex { $0.string == "rtt-ms" }
-        return name.map { fields[$0 + 1].integerValue ?? -1 >= 0 } ?? false
+        return name.map { (fields[$0 + 1].integerValue ?? -1) >= 0 } ?? false
     }
 
     private func linked(_ own: Int, _ ports: [Int]) -> [String] {
@@ -87,7 +87,7 @@ import Testing
         #expect(isSwept, "what has expired is still there")
         let logEnd = try #require(Int(try server.info("a2_log_end")))
         #expect(try client.call("SET", "after", "1") == .ok)
-        let isTold = try poll(forSeconds: 40) { try Int(server.info("a2_log_end")) ?? 0 > logEnd }
+        let isTold = try poll(forSeconds: 40) { try (Int(server.info("a2_log_end")) ?? 0) > logEnd }
         #expect(isTold, "INFO persistence stands still")
         server.end(SIGTERM)
     }

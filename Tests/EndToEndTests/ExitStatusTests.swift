@@ -2,6 +2,7 @@
 ///
 /// 0 it is as asked; 1 the answer is no, or the server says so; 2 the arguments make no sense, a file that is not there
 /// among them; 3 unreachable; 4 a password; 5 damaged data; 6 a configuration.
+import A2Manual
 import A2Options
 import A2TestSupport
 import Foundation

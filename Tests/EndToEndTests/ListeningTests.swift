@@ -168,7 +168,7 @@ extension EndToEnd {
             _ = try writer.pipeline((1...200).flatMap { [words("INCR n"), words("PUBLISH changes \($0)")] })
             for number in 0...200 {
                 #expect(try listener.receive().leaves.last == "\(number)")
-                #expect(try reader.texts("GET n").first.flatMap { Int($0) } ?? 0 >= number)
+                #expect(try (reader.texts("GET n").first.flatMap { Int($0) } ?? 0) >= number)
             }
             try listener.texts("SUBSCRIBE __keyspace@0__:h")
             _ = try writer.pipeline(["HSET h a 1 b 2", "EXPIRE h 99", "DEL h"].map(words))

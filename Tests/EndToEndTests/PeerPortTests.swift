@@ -48,7 +48,7 @@ extension EndToEnd {
         func taken() throws {
             let first = try ServerProcess.serving(["--peer-port", "0"])
             let port = try #require(try info(first, "a2_peer_port"))
-            #expect(Int(port) ?? 0 > 0)
+            #expect((Int(port) ?? 0) > 0)
             let result = try run(["--peer-port", port])
             #expect(result.exit == .exited(3))
             let expected =

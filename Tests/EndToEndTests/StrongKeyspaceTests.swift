@@ -77,7 +77,7 @@ extension EndToEnd {
             let deadline = ContinuousClock.now + .seconds(40)
             // Without the pauses of `poll`, which would often miss the loading.
             while commit == nil, .now < deadline { commit = try again.keyspaceField("s", "commit")?.integerValue }
-            #expect(commit ?? 0 > 0)
+            #expect((commit ?? 0) > 0)
             #expect(try again.keyspaceField("s", "state") == .text("open"))
             restarted.end(SIGKILL)
         }

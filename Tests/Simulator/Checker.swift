@@ -87,7 +87,7 @@ extension Simulation {
             var latest: [Int: Stamp] = [:]
             for frame in node.sent {
                 let header = frame.header
-                if header.prev != latest[header.partition] ?? .zero || header.stamp <= header.prev {
+                if header.prev != (latest[header.partition] ?? .zero) || header.stamp <= header.prev {
                     fail("\(header) does not follow \(latest[header.partition] ?? .zero)")
                 }
                 if header.origin != node.replica { fail("\(header) names another author") }

@@ -153,7 +153,7 @@ extension Cluster {
         for frame in node.core.sent[node.framesRead...] {
             let header = frame.header
             let replica = header.origin
-            if replica != author ?? node.replica { fail("\(header) of \(node.replica) names another author") }
+            if replica != (author ?? node.replica) { fail("\(header) of \(node.replica) names another author") }
             var chain =
                 chains[replica, header.partition]
                 ?? Chains.Chain(
@@ -454,7 +454,7 @@ extension Cluster {
             guard slot.disk == nil, let peer = present.first(where: { $0.node == slot.number }) else {
                 return false
             }
-            return slot.node == nil ? peer.membership == "member" : slot.crashedAt ?? .min >= isSilentUntil
+            return slot.node == nil ? peer.membership == "member" : (slot.crashedAt ?? .min) >= isSilentUntil
         }
         if isLost { return }
         for partition in Self.watchedPartitions where node.phase(partition).isHeld {

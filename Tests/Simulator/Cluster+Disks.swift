@@ -141,7 +141,7 @@ extension Cluster {
         if entries.isEmpty { return }
         // So may an amendment.
         let latest = node.core.sent[node.framesRead...].map(\.header.stamp.unixMilliseconds).max()
-        if let latest, latest > slots[index].disk?.leaseMilliseconds ?? .max { renewLease(index) }
+        if let latest, latest > (slots[index].disk?.leaseMilliseconds ?? .max) { renewLease(index) }
         noteName(index, node)
         readOwnFrames(index, node)
         var batch = ClusterDisk.Batch(entries: entries, versions: Self.watchedPartitions.map { node.versions($0) })

@@ -161,6 +161,21 @@ enum CodeRules {
         .map { Violation(file, tokens[$0].line, "an assignment is returned: put return on a line of its own") }
     }
 
+    /// Finds `a ?? b < c`, which many read as `a ?? (b < c)`, where b is a name or a number.
+    static func comparedDefaults(_ file: SourceFile) -> [Violation] {
+        let tokens = file.tokens
+        return tokens.indices.dropLast(2).filter { start in
+            guard tokens[start].followsSpace, tokens[start].isSign("?"), tokens[start + 1].isSign("?") else {
+                return false
+            }
+            let rest = tokens[(start + 3)...].drop { !$0.followsSpace && ($0.kind == .word || $0.isSign(".")) }.prefix(
+                2)
+            let signs = rest.map { ($0.followsSpace ? " " : "") + ($0.kind == .sign ? $0.text : "") }.joined()
+            return [" < ", " > ", " <=", " >=", " ==", " !="].contains(where: signs.hasPrefix)
+        }
+        .map { Violation(file, tokens[$0].line, "a default is compared: put ?? and its operands in parentheses") }
+    }
+
     static let unlabelledParametersMax = 3
 
     static func unlabelledParameters(_ file: SourceFile) -> [Violation] {

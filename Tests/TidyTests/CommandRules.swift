@@ -110,6 +110,9 @@ struct ArgumentSyntax: Equatable {
 }
 
 enum CommandRules {
+    /// Those with handlers, and the one that they share.
+    static let modules: Set = ["Commands", "KeyCommands", "CollectionCommands", "AdminCommands"]
+
     static let groups: Set<String> = [
         "string", "bitmap", "generic", "transactions", "connection", "server", "list", "set", "hash", "sorted-set",
         "stream", "geo", "hyperloglog", "pubsub", "scripting", "cluster", "a2", "quota", "json", "search",
@@ -148,7 +151,7 @@ enum CommandRules {
     /// subcommand's after its parent's.
     static func location(of name: String, in files: [SourceFile]) -> String {
         let words = name.split(separator: " ").map { String($0) }
-        for file in files where file.path.hasPrefix("Sources/Node/Commands/") {
+        for file in files where modules.contains(file.target ?? "") {
             var wanted = words[...]
             for (index, token) in file.tokens.enumerated() where token.kind == .literal && token.text == wanted.first {
                 guard index > 1, file.tokens[index - 2].kind == .word else { continue }

@@ -18,8 +18,8 @@ import Testing
     /// `CollectionStorage.table` is private to its file, so these are the only other ways to a collection's table.
     private static let collectionTables = ["looseCells", "assumingMemoryBound ( to : Table . self"]
 
-    private func check(_ phrases: [String], below directory: String, except exemptions: Exemptions) {
-        let files = SourceTree.swift.filter { $0.path.hasPrefix(directory) }
+    private func check(_ phrases: [String], in modules: Set<String>, except exemptions: Exemptions) {
+        let files = SourceTree.swift.filter { !$0.isTest && modules.contains($0.target ?? "") }
         #expect(files.count > 10)
         report(exemptions.apply(to: files.flatMap { Self.uses(of: phrases, in: $0) }))
     }
@@ -28,17 +28,17 @@ import Testing
     func pointers() {
         let exemptions = Exemptions([
             "Sources/Node/Commands/Dispatch/Invocation.swift": "implements the methods that handlers use instead",
-            "Sources/Node/Commands/Dispatch/PartitionVisit.swift": "the same for commands that walk partitions",
+            "Sources/Node/Commands/Walks/PartitionVisit.swift": "the same for commands that walk partitions",
         ])
-        check(Self.pointers, below: "Sources/Node/Commands/", except: exemptions)
+        check(Self.pointers, in: CommandRules.modules, except: exemptions)
     }
 
     @Test("Handlers open no drafts, and do not announce how many elements they write")
     func drafts() {
         let exemptions = Exemptions([
-            "Sources/Node/Commands/Dispatch/PartitionVisit.swift": "only asks whether a walk runs inside a draft"
+            "Sources/Node/Commands/Walks/PartitionVisit.swift": "only asks whether a walk runs inside a draft"
         ])
-        check(Self.draftsByHand, below: "Sources/Node/Commands/", except: exemptions)
+        check(Self.draftsByHand, in: CommandRules.modules, except: exemptions)
     }
 
     @Test("Only CollectionStorage touches a collection's table")
@@ -49,7 +49,7 @@ import Testing
             "Sources/Data/Keyspace/Draft/DraftFlush.swift": "a draft sets the table aside as it does a database's",
             "Sources/Data/Keyspace/Table/WaitingCounters.swift": "an unsettled counter always has an entry of its own",
         ])
-        check(Self.collectionTables, below: "Sources/Data/Keyspace/", except: exemptions)
+        check(Self.collectionTables, in: ["Keyspace"], except: exemptions)
         let storage = SourceTree.swift.first { $0.path.hasSuffix("/CollectionStorage.swift") }
         #expect(storage?.text.contains("    fileprivate var table: Table\n") == true)
     }

@@ -49,6 +49,13 @@ import Testing
     }
 
     @Test(
+        "Compared defaults",
+        arguments: [("a ?? 0 < c", true), ("a ?? .max == c", true), ("(a ?? 0) < c", false), ("a ?? 1 << c", false)])
+    func comparedDefaults(text: String, isFound: Bool) {
+        #expect(lines(CodeRules.comparedDefaults(source(text))) == (isFound ? [1] : []))
+    }
+
+    @Test(
         "Parameters without a label",
         arguments: [
             ("func f<T>(_ a: T, _ b: (T, T), c: T,\n_ d: T, _ e: T) {}", true),

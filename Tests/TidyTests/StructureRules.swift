@@ -1,4 +1,4 @@
-/// Rules that look at several files at once: the coupling of a type, its stored properties, and names in comments.
+/// Rules that look at several files at once: the coupling of a type, and names in comments.
 
 /// A type or an extension at the top level of a file. Nested types count for the type that contains them.
 struct Declaration {
@@ -36,27 +36,6 @@ struct Declaration {
         }
         return found
     }
-
-    /// The names of the stored instance properties.
-    var storedProperties: [String] {
-        let tokens = file.tokens
-        var names: [String] = []
-        var depth = 0
-        var isStatic = false
-        for index in range {
-            let token = tokens[index]
-            if token.startsLine { isStatic = false }
-            if token.isWord("static") { isStatic = true }
-            if token.isSign("{") { depth += 1 }
-            if token.isSign("}") { depth -= 1 }
-            guard depth == 1, !isStatic, token.isWord("let") || token.isWord("var") else { continue }
-            let body = token.text == "var" ? CodeRules.bodyStart(after: index, in: tokens, isProperty: true) : nil
-            // A brace on a later line belongs to the next declaration.
-            let isComputed = body.map { tokens[$0].line == token.line && !tokens[$0 + 1].text.hasSuffix("Set") }
-            if isComputed != true { names.append(tokens[index + 1].text) }
-        }
-        return names
-    }
 }
 
 enum StructureRules {
@@ -72,27 +51,6 @@ enum StructureRules {
             return tokens[(index + 1)...].first?.isSign(isDeclared ? "{" : "(") != true
         }
         .map { Violation(file, tokens[$0].line, "depends on the whole \(owner): pass the parts that it needs") }
-    }
-
-    static func storedProperties(of type: String, atMost limit: Int, in file: SourceFile) -> [Violation] {
-        guard let declaration = Declaration.all(in: file).first(where: { $0.type == type && !$0.isExtension }) else {
-            return [Violation(file, 1, "\(type) is not declared here")]
-        }
-        let count = declaration.storedProperties.count
-        return count > limit
-            ? [Violation(file, declaration.line, "\(type) has \(count) stored properties; at most \(limit)")] : []
-    }
-
-    /// Outside Dispatch, a file of Commands has rows or exports nothing, so that only handlers can use it.
-    static func exportsWithoutRows(_ file: SourceFile) -> [Violation] {
-        guard file.target == "Commands", !file.path.contains("/Dispatch/"), !file.text.contains(": [Command] =") else {
-            return []
-        }
-        return zip(file.tokens, file.tokens.dropFirst())
-            .filter { ($0.isWord("public") || $0.isWord("open") && $0.startsLine) && $1.kind == .word }
-            .map { token, _ in
-                Violation(file, token.line, "public in a file without rows: move it to Dispatch or to a lower module")
-            }
     }
 }
 

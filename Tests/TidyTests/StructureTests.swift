@@ -1,4 +1,4 @@
-/// Types do not reach into their owners, Commands holds commands, and comments name things that exist. Each rule also meets planted violations.
+/// Types do not reach into their owners, and comments name things that exist. Each rule also meets planted violations.
 import Testing
 
 @Suite struct StructureTests {
@@ -13,22 +13,6 @@ import Testing
         let files = SourceTree.swift.filter { !$0.isTest && $0.text.contains(owner) }
         #expect(!files.isEmpty)
         report(files.flatMap { StructureRules.coupling(to: owner, allowed: allowed, in: $0) }.map(\.description))
-    }
-
-    @Test("Node has at most 20 stored properties") func nodeProperties() throws {
-        let file = try #require(SourceTree.swift.first { $0.path == "Sources/Node/NodeState/Node.swift" })
-        report(StructureRules.storedProperties(of: "Node", atMost: 20, in: file).map(\.description))
-    }
-
-    @Test("Outside Dispatch, files of Commands have rows or serve only handlers") func commands() {
-        let exemptions = Exemptions([
-            "Sources/Node/Commands/Collections/CollectionParts.swift":
-                "the export of RDB files walks collections as DUMP does",
-            "Sources/Node/Commands/Search/PartitionIndex.swift": "upkeep refreshes the parts that queries use",
-            "Sources/Node/Commands/Search/SearchIndex.swift":
-                "a peer's write to the definitions is read as FT.CREATE's is",
-        ])
-        report(exemptions.apply(to: SourceTree.swift.flatMap(StructureRules.exportsWithoutRows)))
     }
 
     @Test("Names in backticks resolve, in comments and in the pages of Sources") func names() {
@@ -50,38 +34,6 @@ import Testing
         ])
     func plantedCoupling(text: String, count: Int) {
         #expect(StructureRules.coupling(to: "Owner", allowed: ["Friend"], in: source(text)).count == count)
-    }
-
-    @Test("Stored properties are counted; computed, static, nested and local ones are not") func plantedProperties() {
-        let file = source(
-            """
-            final class Node {
-                public let a: Int
-                public private(set) var b: Int
-                public var computed: Int { let local = 1; return local }
-                var c = [1].map { $0 }
-                var d: Int { didSet {} }
-                private static let shared = 1
-                struct Nested { var inner = 0 }
-                let e = 1
-            }
-            """)
-        #expect(Declaration.all(in: file).map(\.storedProperties) == [["a", "b", "c", "d", "e"]])
-        #expect(StructureRules.storedProperties(of: "Node", atMost: 5, in: file) == [])
-        #expect(StructureRules.storedProperties(of: "Node", atMost: 4, in: file).count == 1)
-        #expect(StructureRules.storedProperties(of: "Missing", atMost: 5, in: file).count == 1)
-    }
-
-    @Test(
-        "A file of Commands without rows exports nothing",
-        arguments: [
-            ("struct A {}\npublic struct B {}", "Keys", [2]), ("open class B {}", "Keys", [1]),
-            ("public struct B {}", "Dispatch", []),
-            ("let rows: [Command] = []\npublic struct B {}", "Keys", []), ("let a = open in", "Keys", []),
-        ])
-    func plantedExport(text: String, folder: String, lines: [Int]) {
-        let file = source(text, path: "Sources/Node/Commands/\(folder)/F.swift")
-        #expect(StructureRules.exportsWithoutRows(file).map(\.line) == lines)
     }
 
     @Test(

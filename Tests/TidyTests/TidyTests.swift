@@ -20,6 +20,10 @@ import Testing
         check(SourceTree.swift, CodeRules.returnedAssignments)
     }
 
+    @Test("A default is in parentheses where it is compared") func comparedDefaults() {
+        check(SourceTree.swift, CodeRules.comparedDefaults)
+    }
+
     @Test("No two top-level types share a name, apart from those of the library that applications import")
     func typeNames() {
         var paths: [String: Set<String>] = [:]
@@ -113,8 +117,8 @@ import Testing
                 "only the thread that has taken an idle connection uses it",
             "Sources/Node/NodeState/Search/IndexDirectory.swift":
                 "a definition never changes, and a cursor has one holder",
-            "Sources/Node/Commands/Search/SearchIndex.swift": "a definition never changes",
-            "Sources/Node/Commands/Search/QueryCommands.swift": "only the thread that has taken a cursor uses it",
+            "Sources/Node/Commands/Indexes/SearchIndex.swift": "a definition never changes",
+            "Sources/Node/Commands/Indexes/QueryTask.swift": "only the thread that has taken a cursor uses it",
             "Sources/Node/NodeState/Listening/Waiter.swift": "only the thread that has claimed a waiter changes it",
             "Sources/Node/NodeState/Statistics/LoopStatistics.swift":
                 "atomics; only the pointer to them is unknown to the compiler",

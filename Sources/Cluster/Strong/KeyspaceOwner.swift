@@ -131,7 +131,7 @@ final class KeyspaceOwner {
     }
 
     func noteDelivered(_ id: RequestID) {
-        if state.rows[id.slotKey]?.outcome.count ?? 0 > RequestRows.smallOutcomeBytesMax { delivered.append(id) }
+        if (state.rows[id.slotKey]?.outcome.count ?? 0) > RequestRows.smallOutcomeBytesMax { delivered.append(id) }
     }
 
     /// Prepares for work that needs no new time.

@@ -225,7 +225,7 @@ final class RequestTracker {
         guard now >= nextTickMilliseconds else { return }
         var next = Int64.max
         for case let pending? in pending {
-            if now >= pending.giveUpMilliseconds ?? .max {
+            if now >= (pending.giveUpMilliseconds ?? .max) {
                 // It may be queued behind a slow script, and nobody waits for it any more.
                 if pending.sendCount > 0, pending.request.intent == .run { sendOnce(.withdraw, about: pending) }
                 finish(pending, .unanswered(sent: pending.sendCount > 0 ? pending.request : nil))

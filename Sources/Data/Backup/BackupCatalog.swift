@@ -73,7 +73,7 @@ public struct BackupCatalog {
             objects += ["full/\(backup.id)", "index/\(backup.id)"]
         }
         // An upload may still be running, however short the retention is.
-        for id in unfinished where Self.startUnixMilliseconds(of: id) ?? .max < time - 86_400_000 {
+        for id in unfinished where (Self.startUnixMilliseconds(of: id) ?? .max) < time - 86_400_000 {
             objects += ["log/\(id)/1", "full/\(id)"]
         }
         return objects

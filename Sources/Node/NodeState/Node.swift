@@ -35,6 +35,9 @@ public final class Node: Sendable {
     public let memory: MemoryBudget
     public let configuration: NodeConfiguration
     public let cluster = ClusterStatus()
+    public let indexes = IndexDirectory()
+    public let health = HealthMonitor()
+    public let parked = ParkedPartitions()
 
     private let gates = Guarded(WriteGates())
     /// The latest status of the write-ahead log and the snapshots.
@@ -64,9 +67,6 @@ public final class Node: Sendable {
         configuration = NodeConfiguration(settings, databaseCount: databaseCount)
         adopt(settings)
     }
-
-    public var health: HealthMonitor { statistics.health }
-    public var parked: ParkedPartitions { scripts.parked }
 
     /// Without the system databases.
     public var clientDatabaseCount: Int { min(databaseCount, Limits.databasesMax) }
@@ -208,7 +208,7 @@ public final class Node: Sendable {
     /// To be called about ten times a second by one loop.
     public func sample(nowMilliseconds: Int64) {
         statistics.sample(usedBytes: memory.usedAndPeakBytes().used, cluster, process, nowMilliseconds: nowMilliseconds)
-        cluster.indexes.dropIdleCursors(nowMilliseconds: nowMilliseconds, memory)
+        indexes.dropIdleCursors(nowMilliseconds: nowMilliseconds, memory)
     }
 
     /// The address that clients are given for this node. `host` is used where no option names one.

@@ -112,7 +112,7 @@ extension ReplyValue {
     }
 
     func asArray(count: Int? = nil) throws(CallStatus) -> [ReplyValue] {
-        guard case .array(let elements) = try successful(), elements.count == count ?? elements.count else {
+        guard case .array(let elements) = try successful(), elements.count == (count ?? elements.count) else {
             throw .unexpectedReply
         }
         return elements

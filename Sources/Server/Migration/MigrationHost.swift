@@ -29,10 +29,10 @@ public struct HostLocking: PartitionLocking {
 
 public struct KeyspaceAccess: Sendable {
     /// Waits for the answer. Nil if none came within strong-timeout.
-    let callOwner: @Sendable (OwnerCall) -> [UInt8]?
+    public let callOwner: @Sendable (OwnerCall) -> [UInt8]?
     /// Wakes the event loops, and returns the `KeyspaceDirectory.generation` that all of them follow.
-    let followedGeneration: @Sendable () -> UInt64
-    let requestSync: @Sendable () -> Void
+    public let followedGeneration: @Sendable () -> UInt64
+    public let requestSync: @Sendable () -> Void
     /// The reply is a status or an error, with its `+` or `-`.
     public var submit: @Sendable (KeyspaceRequest, _ reply: @escaping @Sendable (String) -> Void) -> Void = { _, _ in }
 
@@ -49,17 +49,17 @@ public struct KeyspaceAccess: Sendable {
 }
 
 public struct MigrationHost: Sendable {
-    let node: Node
+    public let node: Node
     let locking: HostLocking
-    let keyspaces: KeyspaceAccess
+    public let keyspaces: KeyspaceAccess
     let clients: ReplicationClients
     let nextClientID: @Sendable () -> UInt64
     /// For files that exist only while they are open.
     let spoolDirectory: String
     /// False while the log cannot take writes stamped at this time, and once the process is stopping.
-    let mayWrite: @Sendable (_ unixMilliseconds: Int64) -> Bool
+    public let mayWrite: @Sendable (_ unixMilliseconds: Int64) -> Bool
     /// Wakes the log, the peers and listening clients.
-    let announceWrites: @Sendable () -> Void
+    public let announceWrites: @Sendable () -> Void
     /// Returns when every event loop has finished the commands that it had admitted.
     let awaitLoops: @Sendable () -> Void
     /// Makes a socket a client of this node that may read all keys.
@@ -88,7 +88,7 @@ public struct MigrationHost: Sendable {
     /// Call after recovery, before the first client.
     public func adoptStoredSource() { client(replaysPrimary: false).loadSystemDatabases() }
 
-    func client(replaysPrimary: Bool) -> DirectClient<HostLocking> {
+    public func client(replaysPrimary: Bool) -> DirectClient<HostLocking> {
         let client = DirectClient(
             node, locking: locking, random: SeededRandom(seed: Entropy.seed), replaysPrimary: replaysPrimary)
         client.setClock(SystemClock.wallMilliseconds)
@@ -111,8 +111,8 @@ public struct MigrationHost: Sendable {
         return view.own.confirmed == .all
     }
 
-    func notice(_ text: String) { node.process.log(2, text) }
-    func warn(_ text: String) { node.process.log(3, text) }
+    public func notice(_ text: String) { node.process.log(2, text) }
+    public func warn(_ text: String) { node.process.log(3, text) }
 
     public static func sleep(milliseconds: Int) {
         var none: [Readiness] = []
@@ -122,14 +122,14 @@ public struct MigrationHost: Sendable {
 
 extension DirectClient {
     /// One for each partition, and empty for those that are not listed.
-    func versions(of partitions: PartitionSet) -> [VersionVector] {
+    public func versions(of partitions: PartitionSet) -> [VersionVector] {
         (0..<Slots.partitionCount).map { index in
             partitions.contains(index) ? visit(index) { $0.partition.pointee.versions } : VersionVector()
         }
     }
 
     /// Whether these partitions have all the writes of another node's `versions`.
-    func hasPassed(_ barrier: [VersionVector], in partitions: PartitionSet) -> Bool {
+    public func hasPassed(_ barrier: [VersionVector], in partitions: PartitionSet) -> Bool {
         partitions.array.allSatisfy { index in
             visit(index) { visit in barrier[index].stamps.allSatisfy { visit.partition.pointee.causal.hasPassed($0) } }
         }
@@ -138,7 +138,7 @@ extension DirectClient {
 
 extension PartitionVisit {
     /// The partition must be `StoredUsers.partition`, with an open draft.
-    func setCatalogField(_ name: [UInt8], to value: [UInt8]) {
+    public func setCatalogField(_ name: [UInt8], to value: [UInt8]) {
         let fields = key(KeyspaceCatalog.key, database: StoredUsers.database).makeCollection(.hash)
         name.withView { name in value.withView { fields?.elementToChange(name).set(.bytes($0)) } }
     }

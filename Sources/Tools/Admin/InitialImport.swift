@@ -52,7 +52,7 @@ public enum InitialImport {
         for step in steps {
             // Another process may have begun to serve from the directory meanwhile.
             if exists(directory + "/identity") { break }
-            let status = SnapshotMain.run(try ParsedArguments(["snapshot"] + step + node))
+            let status = SnapshotMain.run(try ParsedArguments(.snapshot, step + node))
             guard status == ExitStatus.success else {
                 Terminal.printError(
                     "a2: not started: \(dump) was not imported; move it away to start without its data\n")

@@ -44,7 +44,7 @@ import Testing
         #expect(try cluster.change(.owner(1), at: 1) == "")
         cluster.keepWriting(at: 2)
         cluster.world.machine(1).hangDisk(microseconds: 10_000_000)
-        try cluster.wait(seconds: 3) { cluster.owner ?? 1 != 1 }
+        try cluster.wait(seconds: 3) { (cluster.owner ?? 1) != 1 }
         try cluster.wait { cluster.owner == 1 }
         #expect(cluster.slowestMilliseconds < 100)
     }
@@ -68,7 +68,8 @@ import Testing
         func regionsWithCopy() -> Set<Int> {
             let commit = cluster.world.machine(1).status(cluster.keyspace)?.commit ?? 0
             return Set(
-                cluster.world.machines.filter { $0.status(cluster.keyspace)?.applied ?? 0 >= commit - 2 }.map(\.region))
+                cluster.world.machines.filter { ($0.status(cluster.keyspace)?.applied ?? 0) >= commit - 2 }.map(
+                    \.region))
         }
         for _ in 0..<5 { #expect(try cluster.write(at: 1) < (regions.count == 2 ? 1 : 50)) }
         try cluster.wait { regionsWithCopy().count == regions.count }

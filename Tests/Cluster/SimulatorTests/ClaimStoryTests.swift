@@ -70,7 +70,7 @@
                 #expect(scenario.passes(5000) { scenario.serves(actor, Self.key) })
                 scenario.pass(1000)
             case "w": if scenario.increment(actor, Self.key, catchesUp: false) == true { acknowledgedCount += 1 }
-            case "r": if scenario.read(actor, Self.key) ?? .max < acknowledgedCount { isStale = true }
+            case "r": if (scenario.read(actor, Self.key) ?? .max) < acknowledgedCount { isStale = true }
             case "R": beginRead(actor)
             case ".":
                 #expect(scenario.passes(30_000) { !isReading })

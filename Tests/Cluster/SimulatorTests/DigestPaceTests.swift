@@ -44,7 +44,7 @@ import A2Replication
             let first = visits(scenario, milliseconds: 30_000)
             let total = first.reduce(0, +)
             #expect(total > Self.fieldCount / 7)
-            #expect(first.max() ?? 0 < total / 5, "of \(total)")
+            #expect((first.max() ?? 0) < total / 5, "of \(total)")
             // More than a minute, so that the rounds ask about a later time.
             #expect(visits(scenario, milliseconds: 100_000).reduce(0, +) < total / 10)
         }

@@ -22,7 +22,7 @@ import Testing
         scenario.pass(10_000)
         peer = try self.peer(scenario, 2, of: 0)
         #expect(peer.lagMilliseconds == nil)
-        #expect(9000...10_500 ~= peer.silentMilliseconds ?? 0, "\(peer)")
+        #expect(9000...10_500 ~= (peer.silentMilliseconds ?? 0), "\(peer)")
         #expect(peer.reason?.hasPrefix("cannot reach the peer at") == true, "\(peer)")
         // The others know of each other what they did before.
         #expect(try self.peer(scenario, 1, of: 0).lagMilliseconds != nil)

@@ -289,7 +289,7 @@ final class Desk {
         desk.now -= hour
         for _ in 0..<3 { desk.pass(600) }
         #expect(desk.node.core.node.writeGate == nil)
-        #expect(try desk.fences(to).max() ?? 0 > before)
+        #expect(try (desk.fences(to).max() ?? 0) > before)
     }
 
     @Test("Refusals of unauthenticated peers are logged at intervals, not one by one")

@@ -30,7 +30,7 @@ import Testing
         for _ in 0..<4 { desk.pass(600) }
         let limit = desk.now + desk.node.settings.timing.clockLeadMilliseconds + 1000
         let latest = (0..<Slots.partitionCount).map { desk.node.core.partition($0).pointee.momentMilliseconds }.max()
-        #expect(latest ?? 0 <= limit, "a clock has followed", sourceLocation: location)
+        #expect((latest ?? 0) <= limit, "a clock has followed", sourceLocation: location)
         let said = try desk.heard(to) { message -> [Stamp]? in
             switch message {
             case .heartbeat(let heartbeat):

@@ -104,7 +104,7 @@ private final class FlushingReplica {
         for frame in one.frames { two.take(frame) }
         two.write { two.set("unseen", "v") }
         one.write { one.flush() }
-        #expect(one.frames.last?.1.count ?? .max < 8)
+        #expect((one.frames.last?.1.count ?? .max) < 8)
         #expect(one.shown == [])
         if let flush = one.frames.last { two.take(flush) }
         #expect(two.shown == ["unseen=v"])

@@ -221,7 +221,7 @@ private struct Fuzzer: ~Copyable {
         let found = all
         let count = cells.count
         let latest = cells.latestStamp()
-        try #require(count == model.count && latest == model.map(\.stamp).max() ?? .zero)
+        try #require(count == model.count && latest == (model.map(\.stamp).max() ?? .zero))
         if type.isOrdered || cells.isSmall {
             try #require(found == model)
         } else {

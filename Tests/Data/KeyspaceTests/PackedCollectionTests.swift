@@ -56,7 +56,7 @@ extension PartitionBench {
             bench.partition.pointee.arena.liveBytes < Arena.roundedUp(Collection.bytes) + 100,
             "a read has unpacked cells")
         _ = bench.commit()
-        #expect(bench.owner?.isClosed == true && bench.owner?.footprintBytes ?? .max < 260)
+        #expect(bench.owner?.isClosed == true && (bench.owner?.footprintBytes ?? .max) < 260)
         #expect(bench.partition.pointee.footprintBytes == bytes && bench.partition.wrongMemory == nil)
     }
 

@@ -182,7 +182,7 @@ extension Partition {
                 let from = choice.random.below(memberCount)
                 guard from != member else { continue }
                 let outcomes = clusters.map { $0.deliver(from: from, to: member) }
-                if outcomes != [outcomes[0], outcomes[0], outcomes[0]] || outcomes[0] ?? .applied != .applied {
+                if outcomes != [outcomes[0], outcomes[0], outcomes[0]] || (outcomes[0] ?? .applied) != .applied {
                     return "step \(step): \(from) to \(member): \(outcomes)"
                 }
                 what = "\(from) to \(member)"

@@ -275,7 +275,7 @@ extension EndToEnd {
             try eventually("the source rejects writes", { tool.output }) {
                 guard let value = try redis.call("INCR", "n").integerValue else { return true }
                 count = value
-                return tool.exitStatus ?? .exited(0) != .exited(0)
+                return (tool.exitStatus ?? .exited(0)) != .exited(0)
             }
             #expect(tool.waitForExit(seconds: 200) == .exited(0), "\(tool.output)")
             #expect(try server.connect().call("INCR", "n") == .integer(count + 1))

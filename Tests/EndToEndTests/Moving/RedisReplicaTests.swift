@@ -114,7 +114,7 @@ extension EndToEnd {
             _ = try node.pipeline(writes.next(count: 500))
             try eventually("the short TTLs have ended") {
                 try node.texts("KEYS short:*").allSatisfy {
-                    try !(0...400 ~= node.call("PTTL", $0).integerValue ?? 0)
+                    try !(0...400 ~= (node.call("PTTL", $0).integerValue ?? 0))
                 }
             }
             let path = directory.file("dump.rdb")

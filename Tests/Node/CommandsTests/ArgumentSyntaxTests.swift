@@ -2,6 +2,7 @@
 import A2Base
 import Testing
 
+@testable import A2AdminCommands
 @testable import A2Commands
 @testable import A2NodeState
 

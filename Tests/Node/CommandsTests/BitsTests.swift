@@ -2,7 +2,7 @@
 import A2Base
 import Testing
 
-@testable import A2Commands
+@testable import A2KeyCommands
 @testable import A2NodeState
 
 private func randomBytes(_ random: inout SeededRandom) -> [UInt8] {

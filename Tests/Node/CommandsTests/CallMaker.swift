@@ -2,6 +2,7 @@
 /// without a change of the tests.
 import A2Base
 
+@testable import A2AdminCommands
 @testable import A2Commands
 @testable import A2NodeState
 

@@ -10,6 +10,7 @@ import A2TestSupport
 import Foundation
 import Testing
 
+@testable import A2AdminCommands
 @testable import A2Commands
 @testable import A2NodeState
 

@@ -1,6 +1,6 @@
+import A2AdminCommands
 /// The parts of the health report that need a long time or a hostile peer.
 import A2Base
-import A2Commands
 import A2Health
 import Testing
 
@@ -75,7 +75,7 @@ import Testing
             #expect(Array(bytes[..<index]).withView(NodeHealth.init(decoding:)) == nil)
             var damaged = bytes
             damaged.replaceSubrange(index...index, with: repeatElement(255, count: 9) + [1])
-            #expect(damaged.withView(NodeHealth.init(decoding:))?.unixMilliseconds ?? 0 >= 0)
+            #expect((damaged.withView(NodeHealth.init(decoding:))?.unixMilliseconds ?? 0) >= 0)
         }
     }
 }

@@ -248,7 +248,7 @@ extension NodeHarness {
         #expect(harness.node.memory.dataBytes < limit + 40_000)
         #expect(harness("CONFIG", "SET", "maxmemory-policy", "allkeys-random") == "+OK")
         for number in count..<2 * count { #expect(write(number) == ":1") }
-        #expect(Int(harness("DBSIZE").dropFirst()) ?? 0 > count * 3 / 4)
+        #expect((Int(harness("DBSIZE").dropFirst()) ?? 0) > count * 3 / 4)
     }
 
     @Test("The copy of a part has every kind of entry")

@@ -4,6 +4,7 @@ import A2Keyspace
 import A2Options
 import Testing
 
+@testable import A2AdminCommands
 @testable import A2Commands
 @testable import A2NodeState
 

@@ -98,7 +98,7 @@ import Testing
     func launch() throws {
         let path = try temporary("hz = 20 # fast\n")
         defer { unlink(path) }
-        let launch = try Launch(flags: ParsedArguments(["serve", "--config", path]).options, environment: [:])
+        let launch = try Launch(flags: ParsedArguments(.serve, ["--config", path]).options, environment: [:])
         #expect(launch.settings.integer(.hz) == 20 && launch.configurationPath == path)
         let changed = try launch.settings.changed([("hz", "30")]).settings
         try launch.rewriteConfiguration(with: changed)
@@ -128,7 +128,7 @@ import Testing
     func password(_ text: String, _ expected: String?) throws {
         let path = try temporary(text, ".password")
         defer { unlink(path) }
-        let launch = try Launch(flags: ParsedArguments(["serve", "--password-file", path]).options, environment: [:])
+        let launch = try Launch(flags: ParsedArguments(.serve, ["--password-file", path]).options, environment: [:])
         #expect((try? launch.password()) == expected)
     }
 }

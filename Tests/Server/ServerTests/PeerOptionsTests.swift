@@ -18,7 +18,7 @@ import Testing
 
     private func options(_ flags: String...) throws(SettingsError) -> PeerOptions {
         let arguments: ParsedArguments
-        do { arguments = try ParsedArguments(["serve"] + flags) } catch {
+        do { arguments = try ParsedArguments(.serve, flags) } catch {
             throw SettingsError(place: "flags", message: error.description)
         }
         return try PeerOptions(try Settings.load(flags: arguments.options, environment: [:], file: nil).settings)
@@ -26,7 +26,7 @@ import Testing
 
     private func refusal(_ flags: String...) -> String {
         do throws(SettingsError) {
-            let arguments = (try? ParsedArguments(["serve"] + flags))?.options ?? []
+            let arguments = (try? ParsedArguments(.serve, flags))?.options ?? []
             _ = try PeerOptions(try Settings.load(flags: arguments, environment: [:], file: nil).settings)
             return "accepted"
         } catch {
@@ -98,7 +98,7 @@ import Testing
         #expect(try options().access == .unasked)
         #expect(try options().addresses == [])
         for flags in [["--peer-port", "7"], ["--peer", "[::1]"], ["--advertise", "localhost"]] {
-            let arguments = try ParsedArguments(["serve"] + flags).options
+            let arguments = try ParsedArguments(.serve, flags).options
             let settings = try Settings.load(flags: arguments, environment: [:], file: nil).settings
             #expect(try PeerOptions(settings).access == .open, "\(flags)")
         }
@@ -126,7 +126,7 @@ import Testing
     func listening() throws {
         let consent = ["--peer-secret-file", secret, "--peer-plaintext"]
         func addresses(_ flags: [String]) throws -> [String] {
-            let arguments = try ParsedArguments(["serve"] + flags)
+            let arguments = try ParsedArguments(.serve, flags)
             return try PeerOptions(
                 try Settings.load(flags: arguments.options, environment: [:], file: nil).settings
             ).addresses

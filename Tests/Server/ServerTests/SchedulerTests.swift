@@ -36,7 +36,7 @@ import Testing
             }
             let blockedCount = counters.blockedClients.load(ordering: .relaxed)
             #expect(blockedCount == expected.count)
-            #expect(scheduler.nextDeadlineMilliseconds == expected.values.min() ?? .max)
+            #expect(scheduler.nextDeadlineMilliseconds == (expected.values.min() ?? .max))
             #expect(scheduler.slots(awaiting: .admissionChanged).sorted() == expected.keys.sorted())
         }
         for slot in connections.indices { table.remove(slot) }

@@ -109,7 +109,7 @@ extension SimulatedCluster {
                 let before = client.call("PTTL s:k").integer ?? 0
                 cluster[1].machine.wallOffsetMilliseconds -= 200
                 client.call("INCR s:n")
-                cluster.expect(client.call("PTTL s:k").integer ?? .max <= before, "the TTL grows")
+                cluster.expect((client.call("PTTL s:k").integer ?? .max) <= before, "the TTL grows")
                 cluster.pass(milliseconds: 300)
             }
         }

@@ -94,7 +94,7 @@ extension SimulatedCluster {
             cluster.stop(node)
             cluster.pass(milliseconds: 3000)
             cluster.start(node)
-            cluster.expect(cluster.ask(node, "A2.SET s:k v").integer ?? 0 > version, "a version falls")
+            cluster.expect((cluster.ask(node, "A2.SET s:k v").integer ?? 0) > version, "a version falls")
             cluster.expectTTL(of: "s:lock", milliseconds: end - cluster.nowMilliseconds, at: node)
         }
     }

@@ -21,7 +21,7 @@ import Testing
                 cluster.start(node)
                 cluster.awaitReady([node])
                 cluster.pass(milliseconds: 4000)
-                cluster.expect(cluster.info(node).integer("a2_node_id") ?? 0 <= 6, "machine \(number) gets a new id")
+                cluster.expect((cluster.info(node).integer("a2_node_id") ?? 0) <= 6, "machine \(number) gets a new id")
             }
             let total = cluster.ask(cluster[1], ["A2.CONSISTENCY QUORUM".words, "INCRBY n 0".words]).last
             cluster.expect(total == .integer(Int64(count)), "the counter is \(total?.leaves ?? [])")

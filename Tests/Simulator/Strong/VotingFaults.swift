@@ -30,7 +30,7 @@ final class VotingFaults {
     }
 
     func tempt(_ moment: VotingPlan.Moment, _ machine: VotingMachine, oneIn: Int = 1) {
-        guard world.hasFaults, world.random.below(100 * oneIn) < plan.malicePercent[moment] ?? 0 else { return }
+        guard world.hasFaults, world.random.below(100 * oneIn) < (plan.malicePercent[moment] ?? 0) else { return }
         if moment == .handedOver, chance(70) {
             // The successor hears late, when another voter may have been elected.
             return inject(pick([.pause, .hungDisk]), at: machine)

@@ -127,7 +127,7 @@ public final class VotingWorld {
         // After the loss of a folder, too few voters may remain.
         let mayStall =
             faults.damageCount > 1
-            || faults.damageCount > 0 && (plan.faults.contains(.changeOfVoters) || plan.namedNodes?.count ?? 3 < 3)
+            || faults.damageCount > 0 && (plan.faults.contains(.changeOfVoters) || (plan.namedNodes?.count ?? 3) < 3)
         if !run(milliseconds: mayStall ? 1000 : 60_000, until: { application.unfinished == nil }), !mayStall,
             failures.isEmpty
         {

@@ -8,7 +8,7 @@ import Testing
         _ line: String, _ environment: [String: String] = [:], json: String? = nil
     ) throws -> (settings: Settings, warnings: [String], notes: [String]) {
         try Settings.load(
-            flags: ParsedArguments(["serve"] + line.split(separator: " ").map(String.init)).options,
+            flags: ParsedArguments(.serve, line.split(separator: " ").map(String.init)).options,
             environment: environment, file: json.map { ConfigurationFile(path: "c.json", text: $0) })
     }
 

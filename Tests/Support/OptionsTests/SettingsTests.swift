@@ -8,7 +8,7 @@ import Testing
     private func load(
         _ flags: [String] = [], environment: [String: String] = [:], toml: String? = nil
     ) throws -> Settings {
-        let arguments = try ParsedArguments(["serve"] + flags)
+        let arguments = try ParsedArguments(.serve, flags)
         let file = toml.map { ConfigurationFile(path: "a2.toml", text: $0) }
         return try Settings.load(flags: arguments.options, environment: environment, file: file).settings
     }

@@ -35,7 +35,7 @@ import Testing
         #expect(pairs.count == 2)
         for pair in pairs {
             // A probe waits for the one before, so their number depends on the machine's load.
-            #expect(isTimely(pair["samples"] as? Int ?? 0 > 10), "\(run.output)")
+            #expect(isTimely((pair["samples"] as? Int ?? 0) > 10), "\(run.output)")
             #expect((pair["samples"] as? Int ?? 0) > 0 && (pair["p99_us"] as? Int ?? 0) > 0, "\(run.output)")
         }
         let partitions = try #require(run.report["partitions"] as? [[String: Any]])

@@ -76,7 +76,7 @@ import Testing
         ]
         for (made, read, expected) in types {
             try edit(made, "s/old/new/;/gone/d", shows: "written\r\n")
-            #expect(try call(read) == expected && client.call("TTL", "k").integerValue ?? 0 > 0, "\(made)")
+            #expect(try call(read) == expected && (client.call("TTL", "k").integerValue ?? 0) > 0, "\(made)")
         }
         for (answer, expected) in [("m", "new theirs"), ("o", "new 1"), ("d", "old theirs")] {
             try edit(

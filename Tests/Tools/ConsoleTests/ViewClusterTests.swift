@@ -34,7 +34,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
             (status, members) = try trio.document("lag")
             let links = list(members["links"])
             let link = links.first { $0["reader"] as? String == "node-3" && $0["writer"] as? String == "node-1" }
-            return status == 1 && link?["state"] as? String == "down" && link?["silent_ms"] as? Int ?? 0 >= 500
+            return status == 1 && link?["state"] as? String == "down" && (link?["silent_ms"] as? Int ?? 0) >= 500
         }
         #expect(isSeen, "\(members)")
         #expect(list(members["nodes"]).map { $0["state"] as? String } == ["up", "up", "cut-off"], "\(members)")

@@ -1,5 +1,8 @@
 /// The command line, and the generated completions and manual pages that are checked in.
+import A2Admin
+import A2Bench
 import A2Commands
+import A2Console
 import A2NodeState
 import A2TestSupport
 import Glibc

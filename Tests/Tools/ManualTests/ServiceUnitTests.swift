@@ -8,7 +8,7 @@ import Testing
 
 @Suite struct ServiceUnitTests {
     private func unit(_ words: [String], executable: String = "/bin/sh") throws -> String {
-        try ServiceUnit.text(executable: executable, flags: ParsedArguments(["serve"] + words).options)
+        try ServiceUnit.text(executable: executable, flags: ParsedArguments(.serve, words).options)
     }
 
     private func command(_ words: [String]) throws -> String? {

@@ -76,7 +76,7 @@ final class VoterLog {
                 durableIndex <= last.index && durablePromise <= promised && writtenCommit <= commit,
                 "the disk is ahead of the memory")
             invariant(
-                configurationIndex == outline.configuration(at: last.index)?.index ?? 0,
+                configurationIndex == (outline.configuration(at: last.index)?.index ?? 0),
                 "the configuration is not the log's latest")
         }
     #endif
@@ -121,7 +121,8 @@ final class VoterLog {
             invariant(outline.admits(index), "entry \(index) does not continue a log of \(last.index)")
         else { return }
         invariant(item.ballot <= promised, "an entry of ballot \(item.ballot) under the promise \(promised)")
-        invariant(item.ballot >= outline.position(at: index - 1)?.ballot ?? .zero, "the ballot falls at entry \(index)")
+        invariant(
+            item.ballot >= (outline.position(at: index - 1)?.ballot ?? .zero), "the ballot falls at entry \(index)")
         let replaces = index <= last.index
         if replaces, index > durableIndex { probe("an entry is replaced before its sync") }
         if index <= configurationIndex { probe("an uncommitted configuration is replaced") }

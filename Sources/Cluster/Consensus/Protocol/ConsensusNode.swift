@@ -252,7 +252,7 @@ public final class ConsensusNode {
     private func recover(_ participant: Participant, as new: KeyspaceID) {
         let log = participant.log
         // A snapshot from another node is no state until the entries that complete it have arrived.
-        guard log.last.index > 0 || log.restoredBytes != nil, log.last.index >= log.outline.snapshot?.lastIndex ?? 0
+        guard log.last.index > 0 || log.restoredBytes != nil, log.last.index >= (log.outline.snapshot?.lastIndex ?? 0)
         else { return refuseRecovery(as: new, loss: participant.loss) }
         let voter = context.applicant(context.newVoterID()).voter
         let configuration = Configuration(

@@ -26,7 +26,7 @@ extension VotingMessage {
             mark.first.index == 0 || mark.lastIndex < mark.first.index
                 ? "a snapshot from entry \(mark.first.index) to \(mark.lastIndex)" : ballot.defect(ofLogAt: mark.first)
         case .snapshotPiece(let ballot, let piece):
-            piece.nextOffset ?? .max <= piece.offset
+            (piece.nextOffset ?? .max) <= piece.offset
                 ? "a piece of a snapshot that ends before it begins" : ballot.defect
         }
     }

@@ -100,7 +100,7 @@ final class Ownership {
                 && !follower.isProbing && !isSilent(follower) && context.isReachable(follower.node)
         }
         func isSilent(_ follower: FollowerProgress) -> Bool {
-            follower.heardMilliseconds ?? .min <= context.now - context.patienceMilliseconds(follower.node)
+            (follower.heardMilliseconds ?? .min) <= context.now - context.patienceMilliseconds(follower.node)
         }
         return isDrained && isQuorum(countsSelf: true, isCurrent)
             && followers.allSatisfy { isCurrent($0) || isSilent($0) && !context.isReachable($0.node) }
@@ -124,7 +124,7 @@ final class Ownership {
 
     var hasLostQuorum: Bool {
         let oldest = context.now - context.settings.quorumLossMilliseconds
-        return resumedMilliseconds < oldest && !isQuorum(countsSelf: true) { $0.heardMilliseconds ?? .min >= oldest }
+        return resumedMilliseconds < oldest && !isQuorum(countsSelf: true) { ($0.heardMilliseconds ?? .min) >= oldest }
     }
 
     /// Sends the log to the voters and to these nodes, and to no others.
@@ -140,7 +140,7 @@ final class Ownership {
         func checkInvariants() {
             invariant(ballot == log.promised, "an owner has promised another ballot")
             invariant(log.last.ballot == ballot && log.last.index >= barrierIndex, "an owner's log was replaced")
-            invariant(held.last?.index ?? 0 <= log.last.index, "a reply waits for an entry beyond the log")
+            invariant((held.last?.index ?? 0) <= log.last.index, "a reply waits for an entry beyond the log")
             for follower in followers {
                 invariant(follower.node != context.node, "an owner follows itself")
                 invariant(

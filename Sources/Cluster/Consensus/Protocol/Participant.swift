@@ -123,7 +123,7 @@ final class Participant {
             log.checkInvariants()
             feed.checkInvariants()
             tenure?.ownership.checkInvariants()
-            invariant(candidacy?.ballot ?? log.promised == log.promised, "a candidate has promised another ballot")
+            invariant((candidacy?.ballot ?? log.promised) == log.promised, "a candidate has promised another ballot")
             invariant(!feed.isServing || tenure?.ownership.isEstablished == true, "a runner serves without an owner")
             guard let acknowledgement else { return }
             invariant(log.promised.voter != log.id, "a node follows its own ballot")

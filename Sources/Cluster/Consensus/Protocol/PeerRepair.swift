@@ -46,7 +46,7 @@ final class PeerRepair {
     }
 
     func noteLog(endingAt last: LogPosition, on node: UInt8) {
-        guard last > log.last, last > source?.last ?? .start else { return }
+        guard last > log.last, last > (source?.last ?? .start) else { return }
         source = Source(node: node, last: last, matched: log.commit)
         fetch()
     }

@@ -58,7 +58,7 @@ final class RunnerFeed {
 
     /// Whether the state is that of an entry, rather than a partly replayed snapshot.
     var isConsistent: Bool {
-        !needsReload && (phase == .following || isServing) && position.index >= log.outline.snapshot?.lastIndex ?? 0
+        !needsReload && (phase == .following || isServing) && position.index >= (log.outline.snapshot?.lastIndex ?? 0)
     }
 
     func order(_ order: RunnerOrder) { context.output.events.append(.runner(log.keyspace, order)) }

@@ -181,7 +181,7 @@ final class VoterChanges {
 
     func isKeepingUp(_ voter: Voter) -> Bool {
         voter.id == log.id
-            || ownership.isResponsive(voter) && ownership.follower(of: voter)?.matched ?? 0 >= earlierCommit
+            || ownership.isResponsive(voter) && (ownership.follower(of: voter)?.matched ?? 0) >= earlierCommit
     }
 
     private func append(_ configuration: Configuration) {

@@ -77,7 +77,7 @@ final class RelayInbox {
     private static let overheadBytes = 96
     private static let leadMax: UInt64 = 1 << 32
 
-    var isBlocked: Bool { endNumber ?? nextNumber != nextNumber }
+    var isBlocked: Bool { (endNumber ?? nextNumber) != nextNumber }
 
     func begin(at number: UInt64) {
         nextNumber = number

@@ -65,7 +65,7 @@ extension PeerNetwork {
         if policies.isBlocked(member.node) { return false }
         let silenceMax = settings.timing.detector.probeMilliseconds + Int64(policies.delayMilliseconds(member.node))
         return peer(member.replica)?.upstream == nil
-            || detector.silentMilliseconds(of: member.replica, now) ?? 0 > silenceMax
+            || (detector.silentMilliseconds(of: member.replica, now) ?? 0) > silenceMax
     }
 
     /// The helpers take turns, beginning with those in the region of either end.

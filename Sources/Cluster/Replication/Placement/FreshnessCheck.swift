@@ -122,7 +122,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         // The detector revives a peer only at its next tick, which may come after the peer's first messages.
         func isDead(_ peer: Replica) -> Bool {
             network.detector.condition(of: peer) == .dead
-                && network.detector.silentMilliseconds(of: peer, now) ?? .max > lagMillisecondsMax
+                && (network.detector.silentMilliseconds(of: peer, now) ?? .max) > lagMillisecondsMax
         }
         let others = network.members.present.filter { $0.node != nodeID && !isDead($0.replica) }
         func served(by member: MemberEntry) -> PartitionSet { network.holdings[member.replica]?.takingClients ?? .all }

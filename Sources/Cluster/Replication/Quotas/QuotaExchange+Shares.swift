@@ -141,7 +141,7 @@ extension QuotaExchange {
     /// This node was started without peers, so it owned every quota entirely.
     private var isFounder: Bool {
         settings.seeds.isEmpty && !replicator.recovery.hadPeers && !network.formation.hasJoined
-            && ownHolder?.record.forgotMilliseconds ?? 0 == 0
+            && (ownHolder?.record.forgotMilliseconds ?? 0) == 0
     }
 
     /// Seeds that have not answered may form a cluster of their own.
@@ -324,7 +324,7 @@ extension QuotaExchange {
             (own.isAdmitted
                 || holders.count == 1 && network.targets.allSatisfy(\.isSelf) && !network.formation.hasJoined)
             && !shares.isClosed
-        if own.record.restsFromMilliseconds > roster.shareRest?.unixMilliseconds ?? 0, !forgets {
+        if own.record.restsFromMilliseconds > (roster.shareRest?.unixMilliseconds ?? 0), !forgets {
             roster.shareRest = rest(since: own.record.restsFromMilliseconds, now)
         }
         roster.members = holders.map { holder in

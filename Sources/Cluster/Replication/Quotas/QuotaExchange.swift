@@ -176,7 +176,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
 
     func mayWrite(_ now: Moment) -> Bool {
         node.shutGate == nil && !node.isLoading
-            && now.unixMilliseconds < node.backlog.log?.leaseMilliseconds ?? .max
+            && now.unixMilliseconds < (node.backlog.log?.leaseMilliseconds ?? .max)
     }
 
     /// A frame in a partition without its base would fork this node's writes.
@@ -274,7 +274,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
 
     /// A message is dropped if there is no link or no room; the request then times out.
     private func post(_ message: QuotaMessage, to receiver: UInt8) {
-        guard let link = upstream(to: receiver), outboxes[link.number]?.count ?? 0 < waitingMessagesMax else {
+        guard let link = upstream(to: receiver), (outboxes[link.number]?.count ?? 0) < waitingMessagesMax else {
             return
         }
         outboxes[link.number, default: []].append((node.backlog.end, message))

@@ -45,7 +45,7 @@ struct QuotaHolders {
     mutating func copies(of holder: Shareholder, _ now: Moment) -> QuotaRoster.Copies {
         var entry = known[holder.node] ?? Known()
         let forgot = holder.record.forgotMilliseconds
-        if forgot > entry.loss?.unixMilliseconds ?? 0 {
+        if forgot > (entry.loss?.unixMilliseconds ?? 0) {
             entry.loss = QuotaRest(since: forgot, wall: now.unixMilliseconds, steady: now.monotonicMilliseconds)
             known[holder.node] = entry
         }

@@ -54,7 +54,7 @@ struct RepairPlan {
 
     /// Without `link`: from any peer.
     func isNeeded(partition: Int, link: Int? = nil) -> Bool {
-        needs.contains { $0.partition == partition && $0.link == link ?? $0.link }
+        needs.contains { $0.partition == partition && $0.link == (link ?? $0.link) }
     }
 
     func isRequested(partition: Int) -> Bool {

@@ -40,7 +40,7 @@ extension Replicator {
             ? "this node has no log, so the rest is lost unless another peer has it"
             : "the rest is sent after the next start"
         for member in network.members.present where member.node != nodeID {
-            if node.cluster.acknowledgements.position(.applied, node: member.node) ?? 0 >= position { continue }
+            if (node.cluster.acknowledgements.position(.applied, node: member.node) ?? 0) >= position { continue }
             log(.warning, "this node is stopping before \(member.label) has acknowledged all its writes: \(fate)")
         }
     }

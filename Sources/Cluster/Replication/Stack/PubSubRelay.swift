@@ -82,7 +82,7 @@ final class PubSubRelay: PeerProtocol {
     /// Filling one link may have queued messages for another.
     func nextTickMilliseconds(_ now: Moment) -> Int64 {
         let isDue = network.upstreams.contains {
-            $0.stream.isEmpty && queues[$0.number]?.messages.first?.position ?? .max <= $0.sending.cursor
+            $0.stream.isEmpty && (queues[$0.number]?.messages.first?.position ?? .max) <= $0.sending.cursor
         }
         return isDue ? now.monotonicMilliseconds : .max
     }

@@ -33,7 +33,7 @@ public struct ConversionCoordinator {
             state.phase = .copying
         }
         guard state.isUnderWay, report.order.attempt == state.attempt || faults.contains(.ignoresAttempt),
-            number > members[node]?.requestNumber ?? 0
+            number > (members[node]?.requestNumber ?? 0)
         else { return false }
         members[node] = Member(report: report, requestNumber: number, heardMilliseconds: now)
         members[node]?.report.batch = CopyBatch()
@@ -73,7 +73,7 @@ public struct ConversionCoordinator {
         let needed = Set(knownMembers + reported).sorted()
         hasAllReports = needed.allSatisfy { members[$0] != nil }
         func first(before stage: ConversionReport.Stage) -> UInt8? {
-            needed.first { members[$0]?.report.stage ?? .new < stage }
+            needed.first { (members[$0]?.report.stage ?? .new) < stage }
         }
         if state.phase == .frozen {
             guard let late = first(before: .frozen) ?? first(before: .done) else {

@@ -53,7 +53,7 @@ public struct ConversionKeeper {
         let returned = exchange(&returnedMilliseconds, with: [:])
         for entry in catalog.entries where entry.isOpen {
             guard let order = entry.order else { continue }
-            if !entry.isFinished(by: node.id), startedAttempts[entry.id] ?? -1 < order.attempt {
+            if !entry.isFinished(by: node.id), (startedAttempts[entry.id] ?? -1) < order.attempt {
                 startedAttempts[entry.id] = order.attempt
                 unstarted.append(entry)
             }

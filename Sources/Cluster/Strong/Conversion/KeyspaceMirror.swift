@@ -32,7 +32,7 @@ public final class KeyspaceMirror {
                 runner.visit { visit in
                     let key = visit.key(name, database: database)
                     show(copy, key)
-                    if key.peekCollection()?.count ?? 0 <= KeyCopy.smallCountMax { key.delete() }
+                    if (key.peekCollection()?.count ?? 0) <= KeyCopy.smallCountMax { key.delete() }
                 }
             }
         }

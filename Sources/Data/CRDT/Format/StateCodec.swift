@@ -174,7 +174,7 @@ extension Lifetime {
                     dot: dot, flags: flags, deadline: reader.littleEndian(Int64.self), life: reader.stamp())
             }
             guard reader.isValid, mark.flags == flags, !flags.isEmpty, flags.isSubset(of: .all), mark.deadline >= 0,
-                marks.last?.dot ?? .zero < dot
+                (marks.last?.dot ?? .zero) < dot
             else { return nil }
             marks.append(mark)
         }

@@ -50,7 +50,7 @@ extension KeyState {
     /// of the footprint; nil, with nothing changed, if the record needs the general rules.
     public mutating func merge(_ addition: Addition, stamp: Stamp, shown: inout [UInt8]?) -> Int? {
         let settled = cell.bases.isEmpty || !cell.bases[0].isSettled ? nil : cell.bases[0].dot
-        guard stamp > settled ?? .zero else { return nil }
+        guard stamp > (settled ?? .zero) else { return nil }
         #if DEBUG
             let author = Delta.Author(stamp: stamp, nowMilliseconds: 0, announcedCut: .zero)
             let expected = cell.patches.count < 8 ? applying(addition.delta, author: author) : nil
@@ -76,7 +76,7 @@ extension KeyState {
         }
         modified = max(modified, stamp)
         #if DEBUG
-            assert(expected ?? self == self, "an addition differs from the general merge")
+            assert((expected ?? self) == self, "an addition differs from the general merge")
         #endif
         return bytes + cell.patches.storageBytes + cell.runs.storageBytes
     }

@@ -23,7 +23,7 @@ extension [Contender] {
     /// The latest write wins. An expired value hides only what clients wrote before it: the author of an undo may have
     /// forgotten that value, and a restored snapshot has one stamp for all.
     public var winnerIndex: Int? {
-        let ranked = indices.sorted { self[$0].rank > self[$1].rank }
+        let ranked = indices.sortedInline { self[$0].rank > self[$1].rank }
         guard let living = ranked.first(where: { !self[$0].isExpired }) else { return ranked.first }
         let written = self[living].written
         return written.isZero || written == self[ranked[0]].written ? living : ranked[0]

@@ -232,7 +232,7 @@ private struct Composer {
             delta.increment = Delta.Increment(
                 start: increment.start, sum: increment.sum + amount, amount: increment.amount + amount)
         } else if let run = inherited.cell.lastRun(of: author.stamp.replica), run.last > author.foldedUpTo,
-            before.cell.patches.last?.stamp ?? .zero < run.start
+            (before.cell.patches.last?.stamp ?? .zero) < run.start
         {
             delta.increment = Delta.Increment(start: run.start, sum: run.sum + amount, amount: amount)
         } else {

@@ -60,11 +60,11 @@ public struct StreamSpans: Equatable, Sendable {
 
     public mutating func insert(_ ids: ClosedRange<StreamID>, lane: UInt16) {
         let first =
-            spans.firstIndex { $0.lane > lane || $0.lane == lane && $0.ids.upperBound.next ?? .max >= ids.lowerBound }
+            spans.firstIndex { $0.lane > lane || $0.lane == lane && ($0.ids.upperBound.next ?? .max) >= ids.lowerBound }
             ?? spans.count
         var end = first
         var joined = ids
-        while end < spans.count, spans[end].lane == lane, spans[end].ids.lowerBound <= ids.upperBound.next ?? .max {
+        while end < spans.count, spans[end].lane == lane, spans[end].ids.lowerBound <= (ids.upperBound.next ?? .max) {
             joined =
                 min(joined.lowerBound, spans[end].ids.lowerBound)...max(joined.upperBound, spans[end].ids.upperBound)
             end += 1

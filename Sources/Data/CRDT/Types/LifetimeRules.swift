@@ -122,10 +122,11 @@ extension LifetimeRules {
         if count == 0 || faults.contains(.revivesEndedLives) { return nil }
         // Fast path: usually every deadline is later than every birth.
         let latest = max(self[count - 1].dot, set?.dot ?? .zero).unixMilliseconds
-        guard set?.deadline ?? .max <= latest || contains(where: { $0.deadline <= latest }) else { return nil }
+        guard (set?.deadline ?? .max) <= latest || contains(where: { $0.deadline <= latest }) else { return nil }
         var earliest: (birth: Stamp, end: Int64)?
         func look(before birth: Stamp) {
-            guard birth < earliest?.birth ?? .distantFuture, self[0].dot < birth || set.map({ $0.dot < birth }) == true,
+            guard birth < (earliest?.birth ?? .distantFuture),
+                self[0].dot < birth || set.map({ $0.dot < birth }) == true,
                 let deadline = end(before: birth, set), deadline <= birth.unixMilliseconds
             else { return }
             let end = max(deadline, latestWrite(under: deadline, before: birth, set) + 1)

@@ -59,7 +59,7 @@ extension [Patch] {
         guard contains(where: { $0.first != $0.stamp }) else { return self }
         var packedFrom: [Replica: Stamp] = [:]
         var kept: [Patch] = []
-        for patch in reversed() where patch.stamp < packedFrom[patch.stamp.replica] ?? .distantFuture {
+        for patch in reversed() where patch.stamp < (packedFrom[patch.stamp.replica] ?? .distantFuture) {
             packedFrom[patch.stamp.replica] = patch.first
             kept.append(patch)
         }

@@ -81,7 +81,7 @@ extension Cell {
             for run in runs { shown.count(remainder(of: run)) }
             return shown
         }
-        var later = runs.sorted { $0.start < $1.start }[...]
+        var later = runs.sortedInline { $0.start < $1.start }[...]
         for patch in patches where isShown(patch, winner) {
             countVisit()
             while let run = later.first, run.start <= patch.stamp {
@@ -146,11 +146,11 @@ extension Cell {
     /// run precedes, and folds the later runs into one sum.
     private mutating func settleInOrder(_ cut: Stamp) {
         // With several bases it is still open which one they apply to.
-        guard bases.count < 2, bases.first?.dot ?? .zero <= cut else { return }
+        guard bases.count < 2, (bases.first?.dot ?? .zero) <= cut else { return }
         // The patches must not be folded into a base that yielded to them.
         guard bases.isEmpty || winnerIndex() != nil else { return }
         var firstOpen = Stamp.distantFuture
-        for run in runs.sorted(by: { $0.start > $1.start }) where run.last > min(cut, firstOpen) {
+        for run in runs.sortedInline(by: { $0.start > $1.start }) where run.last > min(cut, firstOpen) {
             firstOpen = run.start
         }
         guard let last = patches.last(where: { $0.stamp <= cut && $0.stamp < firstOpen })?.stamp else { return }

@@ -9,7 +9,7 @@ public enum VisibleValue: Equatable, Sendable {
 
     /// Builds a collection from its cells.
     public init(_ type: ValueType, cells: [(name: [UInt8], value: [UInt8])]) {
-        let cells = cells.sorted { $0.name.lexicographicallyPrecedes($1.name) }
+        let cells = cells.sortedInline { $0.name.lexicographicallyPrecedes($1.name) }
         switch type.rules.content {
         case .names: self = .collection(type, cells.map(\.name))
         case .values: self = .collection(type, cells.map(\.value))
@@ -17,7 +17,7 @@ public enum VisibleValue: Equatable, Sendable {
         case .pairs:
             let scored = cells.map { (score: $0.value.withView { Double(text: $0) } ?? 0, cell: $0) }
             // Equal scores stay in name order.
-            let order = scored.indices.sorted {
+            let order = scored.indices.sortedInline {
                 scored[$0].score == scored[$1].score ? $0 < $1 : scored[$0].score < scored[$1].score
             }
             self = .collection(

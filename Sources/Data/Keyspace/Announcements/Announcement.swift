@@ -113,7 +113,7 @@ extension Partition {
     mutating func announceClear(of collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext) {
         let hadExpired =
             collection.pointee.writes == .none
-            && collection.pointee.owner.effectiveDeadline ?? .max <= context.nowMilliseconds
+            && (collection.pointee.owner.effectiveDeadline ?? .max) <= context.nowMilliseconds
         let wasHidden = collection.pointee.isContested || hadExpired
         let removed = wasHidden && collection.count == 0 ? collection.pointee.type : nil
         announce(collection.pointee.database, collection.pointee.owner.key, removing: removed, &context)

@@ -52,7 +52,7 @@ extension UnsafeMutablePointer<Collection> {
         var affected: [DatabaseKey] = []
         var names = SharedKeyNames()
         var withHistory: [UInt64] = []
-        for hash in Set(index.pointee.unsorted).sorted() {
+        for hash in Set(index.pointee.unsorted).sortedInline(by: <) {
             forEachElement(hash) { slot in
                 guard slot.entry.isUnsettled else {
                     return index.pointee.plain.insert(hash, awaiting: slot.entry.stamp)

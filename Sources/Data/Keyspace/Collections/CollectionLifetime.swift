@@ -150,7 +150,7 @@ struct CollectionLifetime {
         if isStandalone, deadline == nil, !isPartlyExpired {
             // A standalone node keeps one mark, which must be as late as any write stamped after the deadline.
             deadline = collection.firstEnd
-            guard deadline ?? .max <= partition.pointee.draftStamp.unixMilliseconds else { return }
+            guard (deadline ?? .max) <= partition.pointee.draftStamp.unixMilliseconds else { return }
         }
         collection.pointee.mayHaveMarks = true
         if !isPartlyExpired, !isBirth || position == nil,

@@ -59,7 +59,7 @@ extension KeyHandle {
     private func findsRival() -> Bool {
         let key = place.key
         let rival = partition.pointee.values(database, key, partition.pointee.hash(of: key)).first { entry in
-            entry.valueType != collection?.pointee.type ?? .string && entry.hasAnythingToRemove
+            entry.valueType != (collection?.pointee.type ?? .string) && entry.hasAnythingToRemove
         }
         return rival != nil
     }
@@ -70,7 +70,7 @@ extension KeyHandle {
             return false
         }
         return state.cell.writtenByClient != state.modified
-            || state.effectiveDeadline ?? .max <= partition.pointee.settleCut.unixMilliseconds
+            || (state.effectiveDeadline ?? .max) <= partition.pointee.settleCut.unixMilliseconds
     }
 
     /// Whether a collection hides the key's string. The collection may have expired.

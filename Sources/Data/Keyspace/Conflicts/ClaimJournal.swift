@@ -158,7 +158,7 @@ public struct ClaimJournal: ~Copyable {
         guard let earliest = found.last else { return [] }
         let isWhole = record.place.part == .whole
         if !isWhole { found = found.filter { self[$0].stamp == self[earliest].stamp } }
-        let claims = found.map { self[$0] }.sorted { $0.kind?.rawValue ?? 0 < $1.kind?.rawValue ?? 0 }
+        let claims = found.map { self[$0] }.sorted { ($0.kind?.rawValue ?? 0) < ($1.kind?.rawValue ?? 0) }
         for index in found { self[index].kind = nil }
         return isWhole ? claims : [claims[0]]
     }

@@ -30,7 +30,7 @@ struct ConflictSearch {
         let place = handle.place
         guard context.pointee.reportsConflicts, place.database < Limits.databasesMax,
             place.type == .string || place.type.hasPairs, place.type != .stream,
-            handle.slot?.entry.stamp ?? .zero > frame.stamp, frame.origin != partition.pointee.replica,
+            (handle.slot?.entry.stamp ?? .zero) > frame.stamp, frame.origin != partition.pointee.replica,
             let winner = handle.state.cell.bases.max(by: { $0.dot < $1.dot }), winner.dot > frame.stamp,
             winner.dot.replica == partition.pointee.replica, winner.value != value, !isKnownIndirectly(place)
         else { return }

@@ -80,7 +80,7 @@ public struct EvictionSampler {
                         sampled += 1
                         let score = score(
                             entry, replica: partition.replica, clock: context.access, random: &context.random)
-                        if score > best?.score ?? 0 {
+                        if score > (best?.score ?? 0) {
                             best = EvictionCandidate(
                                 partition: partition.index, database: database, key: entry.key.array, score: score,
                                 coldness: context.access.coldness(entry.access))

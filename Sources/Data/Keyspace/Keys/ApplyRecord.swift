@@ -121,7 +121,7 @@ extension KeyHandle {
             return applyToCounter(record, stamp: stamp, author: author, position: position, block: nil)
         }
         if record.clears || record.increments || record.resetCount > 0 { return false }
-        if value.isSetSettled, stamp <= value.winner?.dot ?? .zero { return false }
+        if value.isSetSettled, stamp <= (value.winner?.dot ?? .zero) { return false }
         value.modified = max(value.modified, stamp)
         return record.apply(to: &value.marks, stamp: stamp, cut: author.frameCut ?? partition.pointee.announcedCut)
             && value.settleAndStore(at: position, for: self)

@@ -184,7 +184,7 @@ extension KeyState {
             !isStandalone && !isMarks
             && (handle.decidesContest(state) || handle.isBehindHorizon
                 || handle.context.pointee.audience.isFollowed(handle.database)
-                    && state.effectiveDeadline ?? .max <= settleCut.unixMilliseconds)
+                    && (state.effectiveDeadline ?? .max) <= settleCut.unixMilliseconds)
         if isMarks {
             state.settleMarks(isStandalone ? state.modified : settleCut, expiredBy: isStandalone ? .min : nil)
         } else if isStandalone {

@@ -95,5 +95,5 @@ extension CompactCounter {
     }
 
     /// Parts by their last stamp, as the general form lists runs.
-    fileprivate var runsInOrder: [Int] { (0..<count).sorted { self[$0].last < self[$1].last } }
+    fileprivate var runsInOrder: [Int] { (0..<count).sortedInline { self[$0].last < self[$1].last } }
 }

@@ -29,7 +29,7 @@ public struct LargestKeySearch: Sendable {
             let next = partition.pointee.tables[database].visit(position) { slot in
                 let entry = slot.entry
                 entriesLeft -= entry.kind == .collection && !entry.isClosed ? Table.samplesDefault : 1
-                guard !entry.isGone, case let bytes = entry.footprintBytes, bytes > candidate?.bytes ?? 0 else {
+                guard !entry.isGone, case let bytes = entry.footprintBytes, bytes > (candidate?.bytes ?? 0) else {
                     return
                 }
                 candidate = Key(database: database, name: Array(entry.key.raw.prefix(Self.nameBytesMax)), bytes: bytes)

@@ -228,7 +228,7 @@ struct CellSequence {
     private mutating func insert(_ head: CellHead, _ body: ByteView, _ slot: Int, before next: SequenceBlock.Cursor?)
         -> Bool
     {
-        let isBetweenBlocks = next?.index ?? 0 == 0
+        let isBetweenBlocks = (next?.index ?? 0) == 0
         let appends = isBetweenBlocks && slot > blocks.low && hasRoom(slot - 1, head)
         if appends || next != nil && hasRoom(slot, head) {
             blocks.change(appends ? slot - 1 : slot) { $0.insert(head, body, before: appends ? nil : next, in: memory) }

@@ -235,7 +235,7 @@ extension UnsafeMutablePointer<Collection> {
         let marks = marksCell?.entry
         guard pointee.storage.looseCount == (marks == nil ? 0 : 1), pointee.storage.packed.count > 0,
             !pointee.isContested,
-            pointee.owner.effectiveDeadline ?? .max > pointee.latest.unixMilliseconds,
+            (pointee.owner.effectiveDeadline ?? .max) > pointee.latest.unixMilliseconds,
             marks.map({ $0.kind == .marked && !$0.isGone && $0.storedValueLength <= ClosedCollection.marksBytesMax })
                 ?? true
         else { return false }

@@ -146,7 +146,7 @@ public struct ClosedHash {
     }
 
     @inline(always)
-    private func outlives(_ stamp: Stamp) -> Bool { slot.entry.effectiveDeadline ?? .max > stamp.unixMilliseconds }
+    private func outlives(_ stamp: Stamp) -> Bool { (slot.entry.effectiveDeadline ?? .max) > stamp.unixMilliseconds }
 
     @inline(always)
     private func put(_ record: PlainRecord, stamp: Stamp, over former: Int?, isOwn: Bool) {

@@ -123,7 +123,7 @@ struct NamedCells {
     func fitsSmall(_ cellCount: Int) -> Bool {
         if cellCount <= packing.smallCellsMax { return true }
         return cellCount <= packing.smallFieldsMax
-            && (type == .hash || type == .set && small?.length ?? 0 <= packing.closedBytesMax)
+            && (type == .hash || type == .set && (small?.length ?? 0) <= packing.closedBytesMax)
     }
 
     /// Adds the cell, or replaces it or its placeholder. Returns false, and changes nothing, if a block cannot hold it.
@@ -392,7 +392,7 @@ struct NamedCells {
         }
         guard spentBytes * 16 > block.length else { return }
         let memory = memory
-        let stamps = latest.stamps.sorted(by: >).prefix(NamedBlock.stampsMax)
+        let stamps = latest.stamps.sortedInline(by: >).prefix(NamedBlock.stampsMax)
         var shared = NamedBlock(stamps: stamps[0], Array(stamps.dropFirst()), hasValues: false, in: memory)
         var cells = ByteBuffer(capacity: block.length + 8 * block.count + 16)
         PackedCell.withScratch { scratch in

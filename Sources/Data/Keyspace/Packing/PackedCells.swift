@@ -207,7 +207,7 @@ struct PackedCells: ~Copyable {
             stamps.append($0)
             return true
         }
-        latest = Array(stamps.sorted().suffix(Self.latestCount))
+        latest = Array(stamps.sortedInline(by: <).suffix(Self.latestCount))
         return latest.last ?? .zero
     }
 
@@ -236,7 +236,7 @@ struct PackedCells: ~Copyable {
     @inline(__always)
     var isClosable: Bool {
         let length = layout == .sequence ? sequence.onlyBlock?.content.count : named.small?.length
-        return length ?? .max <= packing.closedBytesMax
+        return (length ?? .max) <= packing.closedBytesMax
     }
 
     /// Writes the beginning of the encoding to `out`, and returns the rest.

@@ -353,7 +353,7 @@ struct FrameMerger {
 
     /// Whether the snapshot took the cell after this frame was written, so that its settled value includes the frame.
     @inline(__always)
-    private func isInSnapshot(_ written: Stamp?) -> Bool { written ?? .zero >= frame.stamp }
+    private func isInSnapshot(_ written: Stamp?) -> Bool { (written ?? .zero) >= frame.stamp }
 
     /// Returns false, with nothing changed, if the record needs the general rules.
     @inline(__always)

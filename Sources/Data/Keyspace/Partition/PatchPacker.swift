@@ -83,7 +83,9 @@ public struct PatchPacker {
                 return
             }
             let general = string.general
-            guard general.packing?.dueStamp ?? .zero <= ceiling else { return partition.pointee.packer.due.insert(key) }
+            guard (general.packing?.dueStamp ?? .zero) <= ceiling else {
+                return partition.pointee.packer.due.insert(key)
+            }
             var delta = Delta()
             delta.packs = general.state.cell.packs(
                 of: partition.pointee.replica, above: floor(in: partition), upTo: ceiling, faults: faults)

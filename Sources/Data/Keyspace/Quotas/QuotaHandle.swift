@@ -242,7 +242,7 @@ public struct QuotaHandle {
             let time = QuotaTime(steady: rest.steadyMilliseconds, wall: now.wall, stamp: now.stamp)
             account.spending.meter.spend(rule.tokens(inParts: share.parts) - spent, rule, time)
         }
-        return !rule.isBooked && roster.unbookedRest?.millisecondsLeft(rule, now) ?? 0 > 0 ? .resting : nil
+        return !rule.isBooked && (roster.unbookedRest?.millisecondsLeft(rule, now) ?? 0) > 0 ? .resting : nil
     }
 }
 

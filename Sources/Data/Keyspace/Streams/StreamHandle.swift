@@ -168,7 +168,7 @@ public struct StreamHandle {
     private var hasOnlyGroupCellsLoose: Bool {
         let ranks = cells.ranks
         return ranks.looseCount == 0
-            || ranks.loose(0).entry.key.raw.first ?? 0 > StreamName.ledger.rawValue
+            || (ranks.loose(0).entry.key.raw.first ?? 0) > StreamName.ledger.rawValue
                 && !StreamName.isOfEntry(ranks.loose(ranks.looseCount - 1).entry.key)
     }
 

@@ -89,7 +89,7 @@ struct CompactCounter {
     func lastRun(of replica: Replica) -> Part? {
         var latest: Part?
         for index in 0..<count where !parts[index].isReset && parts[index].last.replica == replica {
-            if parts[index].last > latest?.last ?? .zero { latest = parts[index] }
+            if parts[index].last > (latest?.last ?? .zero) { latest = parts[index] }
         }
         return latest
     }

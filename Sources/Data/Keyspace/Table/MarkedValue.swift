@@ -142,7 +142,7 @@ struct MarkedValue {
             return true
         }
         let deadline = deadline
-        guard !isStandalone, deadline ?? .max > cut.unixMilliseconds, !handle.isKeptUnsettled else { return false }
+        guard !isStandalone, (deadline ?? .max) > cut.unixMilliseconds, !handle.isKeptUnsettled else { return false }
         if modified <= cut || marks.isBlank && winner?.dot == modified {
             _ = handle.move(text, to: .bytes, after: 0, position, deadline: deadline, stamp: modified)
             return true

@@ -124,7 +124,7 @@ private struct SpillRule {
 
     /// The memory of the value; nil if it has to stay.
     func eligibleBytes(of entry: Entry, database: Int, in partition: UnsafeMutablePointer<Partition>) -> Int? {
-        guard !entry.isGone, entry.effectiveDeadline ?? .max > max(nowMilliseconds, entry.stamp.unixMilliseconds),
+        guard !entry.isGone, (entry.effectiveDeadline ?? .max) > max(nowMilliseconds, entry.stamp.unixMilliseconds),
             let (bytes, cellCount) = size(of: entry), bytesMin...SpillSampler.valueBytes.upperBound ~= bytes,
             bytes + entry.keyLength + cellCount * Self.imageOverheadBytes <= recordBytesMax,
             entry.kind != .collection || entry.isClosed || isPlain(entry.collection)

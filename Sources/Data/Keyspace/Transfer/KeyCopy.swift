@@ -78,7 +78,7 @@ public struct KeyCopy: Sendable {
     /// Returns false if the collection is missing, as after it has expired here. It then has to be copied again.
     public func write(to target: KeyHandle) -> Bool {
         let deadline = key.deadline(at: target)
-        if type == .string || deadline ?? .max <= target.nowMilliseconds {
+        if type == .string || (deadline ?? .max) <= target.nowMilliseconds {
             if !key.set(target) { target.delete() }
             return true
         }
@@ -154,7 +154,7 @@ extension KeyCopy.Cell {
     }
 
     fileprivate func isLive(at target: KeyHandle) -> Bool {
-        value != nil && deadline(at: target) ?? .max > target.nowMilliseconds
+        value != nil && (deadline(at: target) ?? .max) > target.nowMilliseconds
     }
 
     /// Returns false, and writes nothing, if it is absent or has expired.

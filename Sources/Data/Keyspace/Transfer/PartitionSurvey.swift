@@ -68,7 +68,7 @@ public struct PartitionSurvey {
         var steps = 0
         let subject = subject
         let readsCold =
-            subject.needsCells || partition.pointee.pages.coldStore?.fingerprintKey ?? clusterKey != clusterKey
+            subject.needsCells || (partition.pointee.pages.coldStore?.fingerprintKey ?? clusterKey) != clusterKey
         var exported = ByteBuffer(capacity: 16)
         while steps < stepsMax, !cursor.isAtEnd(partition) {
             steps += 1

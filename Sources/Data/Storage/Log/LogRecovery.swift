@@ -235,7 +235,7 @@ private struct LogJoining {
             try disk.replace(copy, in: directory.logPath, with: last.segment.contents.view)
             saved.append(copy)
         }
-        for number in numbers.reversed() where number > kept.last?.segment.number ?? 0 {
+        for number in numbers.reversed() where number > (kept.last?.segment.number ?? 0) {
             let path = FileNames.join(directory.logPath, FileNames.segment(number))
             let other = try disk.unusedPath(like: path + FileNames.damagedSuffix)
             try disk.rename(path, to: other)

@@ -78,7 +78,7 @@ struct FolderSalvage {
             let contents = try Self.ifReadable { () throws(StorageError) in try disk.copy(of: paths.segment(number)) }
             isSearchable = withExtendedLifetime(contents) { search(contents?.view ?? .empty, from: start) }
         }
-        return isSearchable && numbers.last ?? 0 >= lastKnown
+        return isSearchable && (numbers.last ?? 0) >= lastKnown
     }
 
     private mutating func search(_ bytes: ByteView, from start: UInt64) -> Bool {

@@ -28,7 +28,7 @@ public struct StrongFolder {
     public var lastIndex: Int { outline.last.index }
     public var snapshot: SnapshotMark? { outline.snapshot }
     /// False while a snapshot from another node still lacks the entries that complete it.
-    public var isConsistent: Bool { commit >= snapshot?.lastIndex ?? 0 }
+    public var isConsistent: Bool { commit >= (snapshot?.lastIndex ?? 0) }
 
     /// The size of a state from a backup, which counts only while the log is empty.
     public var restoredBytes: Int? { lastIndex == 0 && checkpoint.restoredBytes > 0 ? checkpoint.restoredBytes : nil }
@@ -108,7 +108,7 @@ public struct StrongFolder {
         }
         let scans = files.segments.map { $0.scan(faults: faults) }
         log = try files.assemble(scans, in: directory, durable: durable, owner: nil, faults)
-        guard log.segments.last?.segment.number ?? 0 >= checkpoint.lastSegment else {
+        guard (log.segments.last?.segment.number ?? 0) >= checkpoint.lastSegment else {
             throw StorageError(.missing, paths.segment(checkpoint.lastSegment), "missing")
         }
         try log.forEachBatch { (batch) throws(StorageError) in try take(batch) }

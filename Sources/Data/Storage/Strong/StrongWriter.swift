@@ -201,7 +201,7 @@ final class StrongWriter {
         do { try writer?.sync() } catch { throw stopping(error) }
         try markSummary()
         // Otherwise the loss of the newest segment could not be noticed.
-        if writer?.segmentNumber ?? 0 != checkpoint.lastSegment { try writeCheckpoint { _ in } }
+        if (writer?.segmentNumber ?? 0) != checkpoint.lastSegment { try writeCheckpoint { _ in } }
         if checkpoint.restoredBytes > 0, !places.isEmpty || checkpoint.snapshot != nil {
             try writeCheckpoint { $0.restoredBytes = 0 }
             try? disk.remove(paths.restored)
@@ -211,7 +211,7 @@ final class StrongWriter {
     /// Records the end of the log, so that damage to its last batch is not taken for a torn write.
     func close() throws(StorageError) {
         try sync()
-        guard writer?.endPosition ?? 0 != checkpoint.durable else { return }
+        guard (writer?.endPosition ?? 0) != checkpoint.durable else { return }
         try summaryMark?.sync()
         try writeCheckpoint { _ in }
     }
@@ -303,7 +303,7 @@ final class StrongWriter {
 
     /// Whether a piece of the snapshot can begin at a peer's `offset`. A read elsewhere would look like a damaged disk.
     func isPieceStart(_ offset: Int) throws(StorageError) -> Bool {
-        guard offset < checkpoint.snapshot?.fileBytes ?? 0 else { return false }
+        guard offset < (checkpoint.snapshot?.fileBytes ?? 0) else { return false }
         // A transfer that began before this process did continues at an offset that is not known yet.
         var start = pieceStarts.contains(offset) ? offset : pieceStarts.filter { $0 < offset }.max() ?? 0
         while start < offset, let next = try readSnapshot(offset: start, bytesMax: 1).nextOffset { start = next }

@@ -1,6 +1,7 @@
 /// The ACL command: user management and the log of denied requests.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2Options
@@ -276,21 +277,6 @@ private func aclHelp(_ call: inout Invocation) throws(CommandError) {
 
 /// The caller holds `StoredUsers.partition`.
 extension Invocation {
-    private var usersKey: KeyHandle { key(named: StoredUsers.key).inDatabase(StoredUsers.database) }
-
-    /// Loads the stored users into the node's directory.
-    public func readUsers() {
-        guard !node.users.areLocal,
-            node.partitions[StoredUsers.partition].pointee.databaseCount > StoredUsers.database
-        else { return }
-        var facts: [[UInt8]: Set<UserFact>] = [:]
-        usersKey.peekCollection()?.forEach { member in
-            guard let (name, fact) = UserFact.parse(member: member.name.array) else { return }
-            facts[name, default: []].insert(fact)
-        }
-        for conflict in node.users.adopt(facts) { node.process.log(3, conflict) }
-    }
-
     /// Replaces the user's facts. The restrictions in the `renewing` fields are rewritten even if unchanged.
     func store(_ facts: [UserFact], renewing: [UserFact.Field] = [], of name: [UInt8]) throws(CommandError) {
         let life = facts == [.deleted] ? node.users.facts(of: name).life : node.users.nextLife(of: name)

@@ -1,6 +1,7 @@
 /// A2.DISPUTES, with which the operator decides the keys that anti-entropy cannot repair.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,6 +1,7 @@
 /// Commands that show and raise the cluster's format level. `a2 cluster upgrade` uses them.
 import A2Backlog
 import A2Base
+import A2Commands
 import A2NodeState
 import A2PeerWire
 import A2RESP

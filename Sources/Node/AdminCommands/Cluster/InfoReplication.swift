@@ -2,6 +2,7 @@
 /// uses Redis Enterprise's field names where they apply.
 import A2Backlog
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2Options
@@ -33,7 +34,7 @@ extension InfoReport {
 
     /// Sanitizes text supplied by peers, because ",", "=" and line breaks are separators in INFO.
     func word(_ text: String) -> String {
-        String(text.map { $0 == "," || $0 == "=" || $0.isWhitespace || $0.asciiValue ?? 32 < 32 ? "_" : $0 })
+        String(text.map { $0 == "," || $0 == "=" || $0.isWhitespace || ($0.asciiValue ?? 32) < 32 ? "_" : $0 })
     }
 
     // MARK: Replication

@@ -1,6 +1,7 @@
 /// The commands with which `a2 cluster add` hands a cluster's secrets to one new machine. The server keeps the
 /// invitations.
 import A2Base
+import A2Commands
 import A2NodeState
 import A2RESP
 

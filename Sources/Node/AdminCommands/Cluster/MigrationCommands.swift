@@ -1,5 +1,6 @@
 /// A2.MIGRATION, the commands behind `a2 migrate`. The handlers record a request, and `MigrationCoordinator` carries it out.
 import A2Base
+import A2Commands
 import A2Consensus
 import A2NodeState
 import A2Options
@@ -199,9 +200,4 @@ private final class StatusWalk: Walk {
             for text in texts { call.reply.bulk(text) }
         }
     }
-}
-
-extension KeyspaceDefinition {
-    /// As the option `strong` takes it.
-    public var declaration: String { "\(database):\(prefix.text)" }
 }

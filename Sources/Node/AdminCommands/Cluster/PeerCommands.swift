@@ -3,6 +3,7 @@
 import A2Backlog
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2Options
@@ -168,17 +169,6 @@ extension ReplyWriter {
         field("bytes-received", Int64(clamping: peer.bytesReceived))
         field("keys-repaired", Int64(clamping: peer.keysRepaired))
         field("partitions-missing", Int64(peer.partitionsMissing))
-    }
-
-    mutating func field(_ name: StaticString, _ value: String?) {
-        bulk(name)
-        if let value { bulk(value) } else { null() }
-    }
-
-    /// Writes null for an absent or unknown value.
-    mutating func field(_ name: StaticString, _ value: Int64?) {
-        bulk(name)
-        if let value { integer(value) } else { null() }
     }
 }
 

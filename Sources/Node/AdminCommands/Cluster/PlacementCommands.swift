@@ -1,5 +1,6 @@
 /// Commands for data that is spread over nodes: where it is, and how many copies a command involves.
 import A2Base
+import A2Commands
 import A2NodeState
 import A2PeerWire
 import A2RESP

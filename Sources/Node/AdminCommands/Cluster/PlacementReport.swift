@@ -1,5 +1,6 @@
 /// Where the partitions are and should be, as this node knows it: the source of A2.PLACEMENT, INFO and the metrics.
 import A2Base
+import A2Commands
 import A2Membership
 import A2NodeState
 import A2Options

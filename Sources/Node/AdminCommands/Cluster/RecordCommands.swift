@@ -1,5 +1,6 @@
 /// The commands with which the tools manage a whole cluster through one node: its records, and the files of its history.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2Options
@@ -44,14 +45,6 @@ let recordCommands: [Command] = [
 ]
 
 extension Invocation {
-    fileprivate var recordsKey: KeyHandle { key(named: ClusterRecords.key).inDatabase(StoredUsers.database) }
-
-    /// Publishes the stored records to the node's threads. The caller holds `StoredUsers.partition`.
-    public func readRecords() {
-        guard partitions[StoredUsers.partition].pointee.databaseCount > StoredUsers.database else { return }
-        if node.cluster.records.adopt(ClusterRecords(reading: recordsKey)) { node.process.onRecordsChange() }
-    }
-
     /// Keeps a command from being a way around the rule for another one.
     func requirePermission(for words: String...) throws(CommandError) {
         var refusal: CommandError?

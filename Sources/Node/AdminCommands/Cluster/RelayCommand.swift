@@ -1,5 +1,6 @@
 /// A2.RELAY: inspects a peer through this node, for consoles that can reach only one client port.
 import A2Base
+import A2Commands
 import A2NodeState
 import A2PeerWire
 import A2RESP

@@ -2,6 +2,7 @@
 /// The handlers only record the request; the module Migration has the threads that carry it out.
 import A2Backlog
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2Options

@@ -1,5 +1,6 @@
 /// The findings about what clients get: refusals, errors and delays.
 import A2Base
+import A2Commands
 import A2Health
 import A2Keyspace
 import A2NodeState
@@ -139,7 +140,7 @@ private func slowScript(_ facts: HealthFacts) -> [Observation] {
     guard let script = facts.node.scripts.long.withLock({ $0 }) ?? facts.node.scripts.overdueStrong else { return [] }
     let age = facts.unixMilliseconds - script.startMilliseconds
     guard age >= 1000 else { return [] }
-    let hasKey = script.words.count > 3 && Int(script.words[2].text) ?? 0 > 0
+    let hasKey = script.words.count > 3 && (Int(script.words[2].text) ?? 0) > 0
     return [
         Observation(
             evidence: "a \(script.kind)\(userText(script.user)) is still running",

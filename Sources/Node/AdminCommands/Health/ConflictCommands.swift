@@ -1,5 +1,6 @@
 /// A2.CONFLICTS, and the finding that names the cure.
 import A2Base
+import A2Commands
 import A2Health
 import A2Keyspace
 import A2NodeState
@@ -23,28 +24,6 @@ let conflictRule = FindingRule(
         "In the last hour two nodes have granted the same lock, given out the same job, or updated the same value. "
         + "Keys in strong keyspaces and under the prefixes of conflicts-ignore do not count.",
     nextStep: "see :conflicts, and make the keys strong with A2.KEYSPACE ADOPT", check: recentConflicts)
-
-extension Invocation {
-    /// The client for which the command runs, which may be a blocked one.
-    @inline(__always)
-    var clientID: UInt64 { serving?.pointee.waiter.client.client ?? session.id }
-
-    /// For a command with `guardsScriptWrites`, before a script calls it.
-    public func claimReadCells() {
-        let group = ByteView(command.pointee.group)
-        let first = key(1)
-        if first.isStandalone { return }
-        if group.equalsIgnoringCase("hash") {
-            for index in 2..<arguments.count {
-                first.claim(.lost, element: arguments[index], needsValue: true, by: clientID)
-            }
-        } else if group.equalsIgnoringCase("string") {
-            for index in 1..<arguments.count { key(index).claim(.lost, needsValue: true, by: clientID) }
-        } else {
-            for index in 1..<arguments.count where !key(index).exists { key(index).claim(.granted, by: clientID) }
-        }
-    }
-}
 
 @Sendable
 private func conflicts(_ call: inout Invocation) throws(CommandError) {

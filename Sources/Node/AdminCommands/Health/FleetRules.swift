@@ -1,5 +1,6 @@
 /// The findings about backups, the audit log, and changes that were made for the whole cluster.
 import A2Base
+import A2Commands
 import A2Health
 import A2NodeState
 import A2Options

@@ -1,5 +1,6 @@
 /// A2.HEALTH and A2.REPORT, and the type of the rules from which all findings come.
 import A2Base
+import A2Commands
 import A2Health
 import A2Keyspace
 import A2NodeState

@@ -1,5 +1,6 @@
 /// Everything that the rules of health read, collected at one moment and without locking a partition.
 import A2Base
+import A2Commands
 import A2Health
 import A2NodeState
 import A2Options

@@ -1,5 +1,6 @@
 /// The findings about data that not every node has: strong keyspaces and spread partitions.
 import A2Base
+import A2Commands
 import A2Consensus
 import A2Health
 import A2NodeState

@@ -2,6 +2,7 @@
 import A2Backlog
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Health
 import A2Keyspace
 import A2Membership

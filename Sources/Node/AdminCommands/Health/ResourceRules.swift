@@ -1,5 +1,6 @@
 /// The findings about one node's own state: its readiness, memory and disk.
 import A2Base
+import A2Commands
 import A2Consensus
 import A2Health
 import A2Keyspace

@@ -1,5 +1,6 @@
 /// Derives from a row the Redis names of its flags, and its key specs as COMMAND INFO reports them.
 import A2Base
+import A2Commands
 import A2NodeState
 import A2RESP
 

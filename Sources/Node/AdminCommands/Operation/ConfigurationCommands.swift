@@ -1,5 +1,6 @@
 /// CONFIG: reads and changes the running node's settings through the option table.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2Options

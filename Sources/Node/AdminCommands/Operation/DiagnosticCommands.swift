@@ -1,5 +1,6 @@
 /// SLOWLOG and LATENCY.
 import A2Base
+import A2Commands
 import A2NodeState
 import A2Options
 import A2RESP

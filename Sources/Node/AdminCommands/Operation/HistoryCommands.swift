@@ -1,5 +1,6 @@
 /// Commands that show this node's recent history: metrics, log events, hot keys and the audit log.
 import A2Base
+import A2Commands
 import A2NodeState
 import A2RESP
 

@@ -2,6 +2,7 @@
 /// features that a2 lacks are reported as constants.
 import A2Backlog
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2Options
@@ -334,5 +335,23 @@ struct InfoReport {
             let left = database.meanDeadlineMilliseconds.map { max($0 - nowMilliseconds, 0) } ?? 0
             return ("db\(number)", "keys=\(database.keys),expires=\(database.volatileKeys),avg_ttl=\(left)")
         }
+    }
+}
+
+extension InfoReport {
+    var quotas: Fields {
+        let counts = survey.quotas
+        let roster = node.quotas.roster
+        let owners = roster.members.filter { $0.retirement == nil }
+        let hasLease =
+            owners.count == 1 || node.quotas.hasLease(steady: node.process.steadyMilliseconds(), wall: nowMilliseconds)
+        let numbers = [
+            ("keys", counts.keys), ("admitted", counts.admitted), ("denied", counts.denied),
+            ("denied_unsure", counts.deniedUnsure),
+            ("waited", counts.waited), ("questions", counts.questions), ("transfers", counts.transfers),
+            ("written_off", counts.writtenOff),
+            ("owners", owners.count), ("joining", roster.isAdmitted ? 0 : 1), ("isolated", hasLease ? 0 : 1),
+        ]
+        return numbers.map { ("a2_quota_\($0)", "\($1)") }
     }
 }

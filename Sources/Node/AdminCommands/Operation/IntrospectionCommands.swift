@@ -1,5 +1,6 @@
 /// The COMMAND command, which redis-cli uses for completion, hints and `help`.
 import A2Base
+import A2Commands
 import A2NodeState
 import A2RESP
 

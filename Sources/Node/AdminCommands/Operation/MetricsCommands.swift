@@ -2,6 +2,7 @@
 ///
 /// Names that begin with redis_ match redis_exporter, so that its dashboards and alerts work.
 import A2Base
+import A2Commands
 import A2Health
 import A2Keyspace
 import A2NodeState
@@ -43,7 +44,7 @@ private func ready(_ call: inout Invocation) throws(CommandError) {
     }
     let limit = Int64(call.node.settings.integer(.readyLagSeconds)) * 1000
     for peer in call.node.cluster.withLock({ $0.peers }) where limit > 0 && peer.isPresent {
-        if peer.behindMilliseconds ?? .max > limit {
+        if (peer.behindMilliseconds ?? .max) > limit {
             throw .built("ERR This node lags behind node \(peer.node) by more than ready-lag-seconds")
         }
     }

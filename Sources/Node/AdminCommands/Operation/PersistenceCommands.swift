@@ -1,6 +1,7 @@
 /// Commands for on-demand snapshots. The write-ahead log needs none: it is always on unless persistence is disabled.
 import A2Backlog
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,5 +1,6 @@
 /// Valkey's COMMANDLOG and Redis' HOTKEYS, which monitoring tools ask for.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

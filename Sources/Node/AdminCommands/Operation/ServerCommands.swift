@@ -1,6 +1,7 @@
-/// Server-level commands: time, role, shutdown, and MODULE. a2 loads no modules, but has one built in.
+/// Server-level commands: time, role, shutdown, and MODULE. a2 loads no modules, but has two built in.
 import A2Backlog
 import A2Base
+import A2Commands
 import A2NodeState
 import A2Options
 import A2PeerWire
@@ -171,17 +172,6 @@ extension Invocation {
     }
 }
 
-extension ReplyWriter {
-    /// Writes the reply of WAIT or WAITAOF.
-    public mutating func acknowledged(_ kind: PeerAcknowledgements.Kind, peers: Int, isOnDisk: Bool) {
-        if kind == .durable {
-            array(2)
-            integer(isOnDisk ? 1 : 0)
-        }
-        integer(peers)
-    }
-}
-
 @Sendable
 private func monitor(_ call: inout Invocation) throws(CommandError) {
     if call.isInTransaction { throw .fixed("ERR MONITOR isn't allowed for DENY BLOCKING client") }
@@ -217,7 +207,7 @@ private func shutdown(_ call: inout Invocation) throws(CommandError) {
     if saves && savesNot || mode.isAbort && call.arguments.count > 2 { throw .syntax }
     let peers = call.node.cluster.withLock { $0.peers.filter(\.isPresent) }
     if failsOver, peers.isEmpty { throw .fixed("ERR SHUTDOWN FAILOVER is only supported in cluster mode.") }
-    let hasSuccessor = peers.isEmpty || peers.contains { $0.reachableEntrance?.readyUnixMilliseconds ?? 0 != 0 }
+    let hasSuccessor = peers.isEmpty || peers.contains { ($0.reachableEntrance?.readyUnixMilliseconds ?? 0) != 0 }
     if isSafe || failsOver, !hasSuccessor, !mode.isForced {
         throw .fixed("ERR Errors trying to SHUTDOWN. No other node is ready for clients: see A2.PEERS, or use FORCE.")
     }

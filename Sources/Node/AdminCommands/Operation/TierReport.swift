@@ -1,4 +1,5 @@
 /// The figures of the tier, for INFO and the metrics.
+import A2Commands
 import A2Keyspace
 import A2NodeState
 

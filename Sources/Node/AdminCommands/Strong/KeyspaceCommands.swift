@@ -1,5 +1,6 @@
 /// A2.KEYSPACE and A2.READ: creating, inspecting and operating strong keyspaces.
 import A2Base
+import A2Commands
 import A2Consensus
 import A2NodeState
 import A2RESP

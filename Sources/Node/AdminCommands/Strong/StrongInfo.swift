@@ -1,4 +1,5 @@
 /// The figures of strong keyspaces, for INFO and the metrics.
+import A2Commands
 import A2Consensus
 import A2NodeState
 import Synchronization

@@ -2,6 +2,7 @@
 /// the table is resized meanwhile.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -86,7 +87,7 @@ private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandErr
         }
         guard let author, let reached = position else { return position }
         let end = CursorAuthor.end(from: reached)
-        while let at = position, at < end ?? .max {
+        while let at = position, at < (end ?? .max) {
             position = collection.visit(from: at) { if collection.position(of: $0) <= (end ?? 0) &- 1 { show($0) } }
         }
         return end.map(author.signed)

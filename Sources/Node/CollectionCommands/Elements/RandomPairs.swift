@@ -1,6 +1,7 @@
 /// HRANDFIELD and ZRANDMEMBER with a count: random elements, optionally with their values or scores.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

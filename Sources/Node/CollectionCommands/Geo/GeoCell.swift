@@ -2,6 +2,7 @@
 /// have close scores. Rounding matches Redis, because applications compare scores and move them between servers.
 import A2Base
 import A2CIntrinsics
+import A2Commands
 
 struct GeoPoint {
     let longitude: Double

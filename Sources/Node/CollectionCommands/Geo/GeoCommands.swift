@@ -1,6 +1,7 @@
 /// Geospatial commands other than searches. Locations are members of a sorted set, with geohashes as scores.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

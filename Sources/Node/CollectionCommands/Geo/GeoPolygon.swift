@@ -1,5 +1,6 @@
 /// The polygon of GEOSEARCH BYPOLYGON. As in Valkey, its edges are straight in longitude and latitude.
 import A2CIntrinsics
+import A2Commands
 
 struct GeoPolygon {
     let vertices: [GeoPoint]

@@ -1,6 +1,7 @@
 /// Geospatial searches within a circle, a box or a polygon.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

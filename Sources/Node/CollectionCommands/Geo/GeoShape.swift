@@ -1,6 +1,7 @@
 /// The circle, box or polygon of a search, and the cells that cover it.
 import A2Base
 import A2CIntrinsics
+import A2Commands
 
 struct GeoShape {
     enum Outline {

@@ -1,6 +1,7 @@
 /// Hash field expiration: the HEXPIRE family, HGETEX, HSETEX and HGETDEL. `FieldOptions` parses their options.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,5 +1,6 @@
 /// The options of HEXPIRE, HGETEX and HSETEX, which may come before or after the fields. Errors are those of Redis 8.8.
 import A2Base
+import A2Commands
 import A2NodeState
 
 /// The unit and origin of a time argument.

@@ -1,6 +1,7 @@
 /// Commands that read many fields of a hash.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

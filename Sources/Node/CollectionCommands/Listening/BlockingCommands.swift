@@ -1,6 +1,7 @@
 /// Blocking pops. The same handler runs when the command arrives and whenever a key of the blocked client changes.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,5 +1,6 @@
 /// Pub/sub commands. Each event loop keeps its connections' subscriptions. A message is sent after its command commits.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2PeerWire
@@ -60,16 +61,6 @@ let pubSubCommands: [Command] = [
             counting("SHARDNUMSUB", .shardChannel, "Works like NUMSUB for the subscriptions of SSUBSCRIBE."),
         ]),
 ]
-
-/// A subscribe or unsubscribe request for the connection's event loop.
-public struct SubscriptionRequest {
-    public let kind: Topic.Kind
-    public let begins: Bool
-    /// Empty when unsubscribing from everything.
-    public let names: [[UInt8]]
-    /// The first element of each confirmation.
-    public let word: String
-}
 
 private func subscription(
     _ name: StaticString, kind: Topic.Kind, begins: Bool = true, arguments: StaticString, summary: StaticString

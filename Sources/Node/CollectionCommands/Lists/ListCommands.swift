@@ -4,6 +4,7 @@
 /// so concurrent operations merge like those on hash fields.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -217,7 +218,7 @@ private func remove(_ call: inout Invocation) throws(CommandError) {
     let count = try call.arguments.integer(2)
     guard let list = try call.collectionToChange(1, .list) else { return call.reply.integer(0) }
     let limit = count == 0 ? Int.max : Int(clamping: count.magnitude)
-    let places = list.places(of: call.arguments[3], limit: limit, reversed: count < 0).sorted(by: >)
+    let places = list.places(of: call.arguments[3], limit: limit, reversed: count < 0).sortedInline(by: >)
     for place in places where call.session.rangeKeyHash == list.key.hash {
         list.claim(place..<place + 1, by: call.clientID)
     }

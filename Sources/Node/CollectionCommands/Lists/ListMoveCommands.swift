@@ -1,6 +1,7 @@
 /// Commands that move elements between lists or pop from the first non-empty of several lists.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,6 +1,7 @@
 /// Searches a list by value, for LPOS, LINSERT and LREM.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -3,6 +3,7 @@
 /// No intermediate set is built: a union takes from each set the members that no earlier set contains.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

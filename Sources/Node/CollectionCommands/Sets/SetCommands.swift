@@ -3,6 +3,7 @@
 /// Each member is a cell: adding it is a SET of that cell and removing it a DEL, and they merge by the same rules.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,6 +1,7 @@
 /// Commands that pick random members of a set.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

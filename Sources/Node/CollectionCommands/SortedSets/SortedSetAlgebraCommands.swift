@@ -1,6 +1,7 @@
 /// Union, intersection and difference of sorted sets. Members of plain sets have the score 1.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -4,6 +4,7 @@
 /// by the same rules. GT and LT also compare with concurrent scores: see `ScoreMark`.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

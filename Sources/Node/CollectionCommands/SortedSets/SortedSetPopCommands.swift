@@ -1,6 +1,7 @@
 /// Commands that pop the lowest or highest members of a sorted set, or pick random ones.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,6 +1,7 @@
 /// ZRANGE, its legacy variants, and the commands that count or remove ranges.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -111,71 +112,6 @@ private func removal(
     }
 }
 
-/// The parsed arguments of a range command.
-private struct RangeRequest {
-    let source: Int
-    let range: MemberRange
-    private(set) var reversed: Bool
-    private(set) var withScores = false
-    private var offset: Int64 = 0
-    private var limit: Int64 = -1
-
-    /// `kind` and `reversed` are passed if the command's name determines them.
-    init(
-        _ arguments: Arguments, source: Int, kind given: MemberRange.Kind? = nil, reversed direction: Bool? = nil,
-        stores: Bool = false
-    ) throws(CommandError) {
-        var kind = given
-        var reversed = direction
-        var hasLimit = false
-        var index = source + 3
-        while index < arguments.count {
-            if !stores, arguments.isWord(index, "withscores") {
-                withScores = true
-            } else if index + 2 < arguments.count, arguments.isWord(index, "limit") {
-                offset = try arguments.integer(index + 1)
-                limit = try arguments.integer(index + 2)
-                hasLimit = true
-                index += 2
-            } else if direction == nil, arguments.isWord(index, "rev") {
-                reversed = true
-            } else if kind == nil, arguments.isWord(index, "bylex") {
-                kind = .names
-            } else if kind == nil, arguments.isWord(index, "byscore") {
-                kind = .scores
-            } else {
-                throw .syntax
-            }
-            index += 1
-        }
-        if hasLimit, kind ?? .places == .places {
-            guard limit == -1 else {
-                throw .fixed("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
-            }
-            // Redis treats this as no LIMIT.
-            offset = 0
-        }
-        if withScores, kind == .names {
-            throw .fixed("ERR syntax error, WITHSCORES not supported in combination with BYLEX")
-        }
-        self.source = source
-        self.reversed = reversed ?? false
-        // In reverse order the upper bound comes first.
-        let isSwapped = self.reversed && kind ?? .places != .places
-        let low = arguments[source + (isSwapped ? 2 : 1)]
-        let high = arguments[source + (isSwapped ? 1 : 2)]
-        range = try MemberRange(kind ?? .places, low, high)
-    }
-
-    func places(in members: CollectionHandle) -> Range<Int> {
-        let found = members.places(of: range, reversed: reversed)
-        guard offset >= 0, offset < Int64(found.count) else { return 0..<0 }
-        let kept = limit < 0 ? found.count - Int(offset) : min(Int(clamping: limit), found.count - Int(offset))
-        let first = reversed ? found.upperBound - Int(offset) - kept : found.lowerBound + Int(offset)
-        return first..<first + kept
-    }
-}
-
 private func reply(_ call: inout Invocation, _ request: RangeRequest) throws(CommandError) {
     guard let members = try call.collection(request.source, .sortedSet) else { return call.reply.array(0) }
     call.session.rangeKeyHash = members.key.hash
@@ -236,12 +172,6 @@ struct ScoredNames: ~Copyable {
 }
 
 extension Invocation {
-    /// How many members a ZRANGESTORE would store.
-    var storedRangeCount: Int {
-        guard case .found(let members) = key(2).peekCollection(.sortedSet) else { return 0 }
-        return (try? RangeRequest(arguments, source: 2, stores: true))?.places(in: members).count ?? 0
-    }
-
     /// Replaces the key at an argument index with these members. Returns their count.
     func store(_ members: borrowing ScoredNames, in index: Int, event: StaticString? = nil) throws(CommandError) -> Int
     {

@@ -1,6 +1,7 @@
 /// XGROUP: consumer groups and their consumers.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -2,6 +2,7 @@
 import A2Base
 import A2CRDT
 import A2CXXHash
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,6 +1,7 @@
 /// Commands on pending entries (delivered but not acknowledged). They are replicated, so any region can claim them.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,6 +1,7 @@
 /// Helpers shared by the stream commands: parsing ids, replying with entries, and building rows.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

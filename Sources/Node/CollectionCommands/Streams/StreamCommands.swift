@@ -1,6 +1,7 @@
 /// Adding entries to a stream, reading ranges of them, and removing them.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,6 +1,7 @@
 /// XINFO. A group's lag is always computed, so it is never null.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

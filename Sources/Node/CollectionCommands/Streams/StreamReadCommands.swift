@@ -1,6 +1,7 @@
 /// XREAD and XREADGROUP. For a blocked client they run again whenever one of its streams changes.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,6 +1,7 @@
 /// The options that XADD and XTRIM share, and the trimming that they ask for.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import Synchronization
@@ -55,7 +56,7 @@ struct StreamTrim {
             } else if hasValue, arguments.isWord(end, "limit") {
                 end += 1
                 limit = Int(try arguments.integer(end))
-                if limit ?? 0 < 0 { throw .fixed("ERR The LIMIT argument must be >= 0.") }
+                if (limit ?? 0) < 0 { throw .fixed("ERR The LIMIT argument must be >= 0.") }
             } else if policy == nil, let given = ReferencePolicy(arguments, end) {
                 policy = given
             } else if isOfAdd, arguments.isWord(end, "nomkstream") {
@@ -73,7 +74,7 @@ struct StreamTrim {
             }
             end += 1
         }
-        if bound == nil, limit ?? 0 > 0 {
+        if bound == nil, (limit ?? 0) > 0 {
             throw .fixed("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
         }
         if bound == nil, !isOfAdd { throw .fixed("ERR syntax error, XTRIM must be called with a trimming strategy") }

@@ -7,7 +7,7 @@ import A2NodeState
 extension Double {
     /// Parses like strtod: leading space and anything after a NUL are ignored. An empty string is zero, and overflow
     /// gives infinity.
-    init?(loosely text: ByteView) {
+    public init?(loosely text: ByteView) {
         var digits = text.firstIndex(of: 0).map { text.slice(0, $0) } ?? text
         while digits.count > 0, digits[0] == 32 || 9...13 ~= digits[0] { digits = digits.dropFirst(1) }
         if digits.isEmpty {
@@ -21,12 +21,12 @@ extension Double {
     }
 }
 
-enum MemberRange {
+public enum MemberRange {
     case places(Int64, Int64)
     case scores(ScoreBound, ScoreBound)
     case names(NameBound, NameBound)
 
-    struct ScoreBound {
+    public struct ScoreBound {
         let score: Double
         let isExclusive: Bool
 
@@ -37,7 +37,7 @@ enum MemberRange {
         }
     }
 
-    enum NameBound {
+    public enum NameBound {
         case first, last
         case name(ByteView, isExclusive: Bool)
 
@@ -53,12 +53,12 @@ enum MemberRange {
         }
     }
 
-    enum Kind {
+    public enum Kind: Sendable {
         case places, scores, names
     }
 
     /// Parses a range from two arguments, the lower bound first.
-    init(_ kind: Kind, _ low: ByteView, _ high: ByteView) throws(CommandError) {
+    public init(_ kind: Kind, _ low: ByteView, _ high: ByteView) throws(CommandError) {
         switch kind {
         case .places:
             guard let start = low.canonicalInteger, let stop = high.canonicalInteger else { throw .notInteger }
@@ -79,7 +79,7 @@ enum MemberRange {
 
 extension CollectionHandle {
     /// The ranks of the members in a range. With `reversed`, rank arguments count from the highest score.
-    func places(of range: MemberRange, reversed: Bool = false) -> Range<Int> {
+    public func places(of range: MemberRange, reversed: Bool = false) -> Range<Int> {
         let places: Range<Int>
         switch range {
         case .places(let start, let stop):

@@ -22,7 +22,7 @@ public struct Serving {
 
 extension Invocation {
     /// Blocks the client. `command` is what to run when the keys change, if it differs from the original call.
-    mutating func block(
+    public mutating func block(
         on keys: Range<Int>, _ type: ValueType, timeoutMilliseconds: Int64, destination: Int? = nil,
         running command: Transaction? = nil
     ) {
@@ -36,7 +36,7 @@ extension Invocation {
     }
 
     /// Whether the partition of the key at an argument index is locked.
-    func mayLook(at index: Int) -> Bool {
+    public func mayLook(at index: Int) -> Bool {
         serving?.pointee.held.contains(partitions.index(of: arguments[index])) ?? true
     }
 
@@ -48,14 +48,14 @@ extension Invocation {
     }
 
     /// Schedules a recheck of a key that will become ready for a blocked client without another write.
-    func lookAgain(at key: KeyHandle) {
+    public func lookAgain(at key: KeyHandle) {
         if partitions.isSingle { return }
         node.listeners[key.partitionIndex].stalled.insert(
             WaitedKey(database: key.database, name: key.name.array))
     }
 
     /// Announces to peers that this node consumes a queue. Returns the turn schedule if a peer consumes it too.
-    func turns(of key: KeyHandle, group: ByteView = .empty) -> Turns? {
+    public func turns(of key: KeyHandle, group: ByteView = .empty) -> Turns? {
         // A strong keyspace's owner serves the consumers of all nodes.
         if partitions.isSingle { return nil }
         let waited = WaitedKey(database: key.database, name: key.name.array)

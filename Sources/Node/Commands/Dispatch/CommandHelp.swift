@@ -5,7 +5,7 @@ import A2RESP
 
 extension Invocation {
     /// Replies with the heading, `lines`, and the two lines on HELP itself.
-    func replyHelp(_ lines: [StaticString]) {
+    public func replyHelp(_ lines: [StaticString]) {
         let name = (command.pointee.parent ?? command.pointee.name).description
         reply.array(lines.count + 3)
         "\(name) <subcommand> [<arg> [value] [opt] ...]. Subcommands are:".withBytes { reply.simple($0) }
@@ -17,7 +17,7 @@ extension Invocation {
 
 extension Invocation {
     /// Replies with the parent command's HELP, generated from its subcommands' rows.
-    func replyHelpFromRows() {
+    public func replyHelpFromRows() {
         let rows = CommandTable.shared.find(arguments[0])?.pointee.subcommands ?? []
         let lines = rows.flatMap {
             ["\($0.name)" + ($0.arguments.utf8CodeUnitCount == 0 ? "" : " \($0.arguments)"), "    \($0.summary)"]

@@ -1,8 +1,10 @@
 /// A command's request to the server, which owns connections, files and clocks. The handler has validated the
 /// arguments; the event loop carries out the request and writes the reply.
 import A2Base
+import A2Keyspace
 import A2NodeState
 import A2PeerWire
+import A2RESP
 
 public enum HostRequest {
     /// CLIENT LIST and CLIENT INFO: one line per matching client.
@@ -54,6 +56,17 @@ public struct PeerWaitRequest: Sendable {
     public let waitsForDisk: Bool
     /// On spread data, the partitions that the client has written.
     public var partitions: PartitionSet?
+
+    public init(
+        kind: PeerAcknowledgements.Kind, peerCount: Int, timeoutMilliseconds: Int, waitsForDisk: Bool,
+        partitions: PartitionSet?
+    ) {
+        self.kind = kind
+        self.peerCount = peerCount
+        self.timeoutMilliseconds = timeoutMilliseconds
+        self.waitsForDisk = waitsForDisk
+        self.partitions = partitions
+    }
 }
 
 /// A payload that a node hands out once, to the client that knows the secret.
@@ -65,6 +78,14 @@ public struct Invitation: Sendable {
     public let secretDigest: [UInt8]
     public let lifetimeMilliseconds: Int64
     public let payload: [UInt8]
+
+    public init(name: String, inviter: String, secretDigest: [UInt8], lifetimeMilliseconds: Int64, payload: [UInt8]) {
+        self.name = name
+        self.inviter = inviter
+        self.secretDigest = secretDigest
+        self.lifetimeMilliseconds = lifetimeMilliseconds
+        self.payload = payload
+    }
 }
 
 public enum FileRequest: Sendable {
@@ -125,4 +146,21 @@ public struct ClientFilter: Sendable {
 
 public enum ClientType: String, Sendable {
     case normal, master, replica, pubsub
+}
+
+/// A subscribe or unsubscribe request for the connection's event loop.
+public struct SubscriptionRequest {
+    public let kind: Topic.Kind
+    public let begins: Bool
+    /// Empty when unsubscribing from everything.
+    public let names: [[UInt8]]
+    /// The first element of each confirmation.
+    public let word: String
+
+    public init(kind: Topic.Kind, begins: Bool, names: [[UInt8]], word: String) {
+        self.kind = kind
+        self.begins = begins
+        self.names = names
+        self.word = word
+    }
 }

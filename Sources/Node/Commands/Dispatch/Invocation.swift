@@ -69,32 +69,32 @@ public struct Invocation: ~Copyable {
 
     /// The deadline that the time 0 stands for in a command: now, or the start of Unix time.
     @inline(__always)
-    func timeOrigin(isRelative: Bool) -> Int64 {
+    public func timeOrigin(isRelative: Bool) -> Int64 {
         isRelative ? nowMilliseconds : context.pointee.clockOffsetMilliseconds
     }
 
     /// A deadline as a reply states it.
-    func milliseconds(until deadline: Int64, isRelative: Bool) -> Int64 {
+    public func milliseconds(until deadline: Int64, isRelative: Bool) -> Int64 {
         let (difference, overflow) = deadline.subtractingReportingOverflow(timeOrigin(isRelative: isRelative))
         return overflow ? max(deadline, 0) : max(difference, 0)
     }
 
     /// Whether a key with this deadline would be expired at once. Never for the command of a followed Redis.
     @inline(__always)
-    func hasPassed(_ deadline: Int64) -> Bool { deadline <= context.pointee.nowMilliseconds }
+    public func hasPassed(_ deadline: Int64) -> Bool { deadline <= context.pointee.nowMilliseconds }
 
     /// The command comes from the Redis server that the cluster follows.
-    var replaysPrimary: Bool { context.pointee.replaysPrimary }
+    public var replaysPrimary: Bool { context.pointee.replaysPrimary }
 
     var hasPreparedStore: Bool { context.pointee.preparedStore != nil }
 
-    var accessClock: AccessClock {
+    public var accessClock: AccessClock {
         get { context.pointee.access }
         nonmutating set { context.pointee.access = newValue }
     }
 
     @inline(__always)
-    var quotaContext: QuotaContext {
+    public var quotaContext: QuotaContext {
         _read { yield context.pointee.quotas }
         nonmutating _modify {
             let place = context
@@ -102,14 +102,14 @@ public struct Invocation: ~Copyable {
         }
     }
 
-    func randomWord() -> UInt64 { context.pointee.random.next() }
+    public func randomWord() -> UInt64 { context.pointee.random.next() }
 
     /// Listeners get it after the commit.
-    func announce(_ announcement: Announcement) { context.pointee.announcements.append(announcement) }
+    public func announce(_ announcement: Announcement) { context.pointee.announcements.append(announcement) }
 
     /// Emits a keyspace notification for the key at an argument index.
     @inline(__always)
-    func notify(_ kind: KeyEvents, _ event: StaticString, at index: Int = 1) {
+    public func notify(_ kind: KeyEvents, _ event: StaticString, at index: Int = 1) {
         if !context.pointee.audience.events.isEmpty { notifyNow(kind, event, index) }
     }
 
@@ -119,7 +119,7 @@ public struct Invocation: ~Copyable {
     }
 
     /// Whether the key exists. Counts a hit or a miss, but not an access for eviction.
-    func looksUp(_ key: KeyHandle) -> Bool {
+    public func looksUp(_ key: KeyHandle) -> Bool {
         let before = context.pointee.leavesAccessAlone
         context.pointee.leavesAccessAlone = true
         defer { context.pointee.leavesAccessAlone = before }
@@ -153,11 +153,11 @@ public struct Invocation: ~Copyable {
     }
 
     /// In a strong keyspace.
-    var orderedNames: OrderedNames { partitions[0].pointee.orderedNames(database: session.database) }
+    public var orderedNames: OrderedNames { partitions[0].pointee.orderedNames(database: session.database) }
 
     /// Visits every `step`th argument as a key, in order. Prefetches sixteen keys at a time to overlap cache misses.
     @inline(__always)
-    func forEachKey<Failure: Error>(
+    public func forEachKey<Failure: Error>(
         step: Int = 1, _ body: (_ index: Int, _ key: KeyHandle) throws(Failure) -> Void
     ) throws(Failure) {
         var found = InlineArray<16, (partition: Int, hash: UInt64)>(repeating: (0, 0))

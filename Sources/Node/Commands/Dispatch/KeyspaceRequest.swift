@@ -3,6 +3,9 @@ import A2Base
 import A2Consensus
 import A2Keyspace
 import A2NodeState
+import A2Options
+import A2RESP
+import Synchronization
 
 public enum KeyspaceRequest: Sendable {
     case create(KeyspaceDefinition)
@@ -58,4 +61,9 @@ public final class PrefixSearch: Walk {
             if next == nil { return advance() }
         }
     }
+}
+
+extension KeyspaceDefinition {
+    /// As the option `strong` takes it.
+    public var declaration: String { "\(database):\(prefix.text)" }
 }

@@ -1,8 +1,10 @@
 /// Decides whether a command, transaction or script call belongs to the CRDT keys or to a strong keyspace.
 import A2Base
+import A2CRDT
 import A2Consensus
 import A2Keyspace
 import A2NodeState
+import A2RESP
 
 extension CommandReach {
     public static func mayBlock(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
@@ -217,18 +219,24 @@ extension ByteView {
 }
 
 /// A SCAN cursor that has passed the CRDT keys. The keyspace takes the place of the partition, after the last one.
-struct KeyspaceCursor {
-    let tag: Int
+public struct KeyspaceCursor {
+    public let tag: Int
     /// The cursor within the keyspace.
-    var inner: UInt64 = 0
+    public var inner: UInt64 = 0
 
-    init(tag: Int) { self.tag = tag }
+    public init(tag: Int) { self.tag = tag }
 
-    init?(_ number: UInt64) {
+    public init?(_ number: UInt64) {
         tag = Int(number >> Partition.positionBits) - Slots.partitionCount
         inner = number & (1 << Partition.positionBits - 1)
         guard 0..<KeyspaceID.scanTagCount ~= tag else { return nil }
     }
 
-    var number: UInt64 { UInt64(Slots.partitionCount + tag) << Partition.positionBits | inner }
+    public var number: UInt64 { UInt64(Slots.partitionCount + tag) << Partition.positionBits | inner }
+}
+
+extension Invocation {
+    public func overlapsStrongKeyspace(_ prefix: ByteView) -> Bool {
+        !node.cluster.keyspaces.map.keyspaces(overlapping: prefix, database: session.database).isEmpty
+    }
 }

@@ -4,23 +4,23 @@ import A2NodeState
 
 extension Invocation {
     /// How much this command may grow the data. Its arguments are already counted as client memory.
-    var valueBytesMax: Int { min(RequestMemory(node).valueBytesMax, .max / 2) + arguments.totalBytes }
+    public var valueBytesMax: Int { min(RequestMemory(node).valueBytesMax, .max / 2) + arguments.totalBytes }
 
     /// To be called before a value grows by more than its arguments.
     @inline(__always)
-    func requireMemory(valueBytes: Int) throws(CommandError) {
+    public func requireMemory(valueBytes: Int) throws(CommandError) {
         if valueBytes > RequestMemory.bytesMin, valueBytes > valueBytesMax { throw RequestMemory(node).refusal }
     }
 
-    func requireMemory(temporaryBytes: Int) throws(CommandError) {
+    public func requireMemory(temporaryBytes: Int) throws(CommandError) {
         if temporaryBytes > RequestMemory.bytesMin, temporaryBytes > RequestMemory(node).temporaryBytesMax {
             throw RequestMemory(node).refusal
         }
     }
 
     /// How many pending entries this command may write. Each stores its group and consumer names.
-    func pendingEntriesMax(nameBytes: Int) -> Int { max(valueBytesMax / max(nameBytes, 1), 1) }
+    public func pendingEntriesMax(nameBytes: Int) -> Int { max(valueBytesMax / max(nameBytes, 1), 1) }
 
     /// A size-limited list for the parts of a collection that will be stored.
-    func boundedList() -> NameList { NameList(bytesMax: valueBytesMax, overheadBytes: 32) }
+    public func boundedList() -> NameList { NameList(bytesMax: valueBytesMax, overheadBytes: 32) }
 }

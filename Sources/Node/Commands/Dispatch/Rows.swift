@@ -1,8 +1,13 @@
-/// A row defines one command: its spec and its handler. Rows are grouped by file, and the groups are listed only here.
+/// A row defines one command: its spec and its handler. The rows are in modules above this one.
 import A2Base
 import A2NodeState
 
 public typealias Handler = @Sendable (inout Invocation) throws(CommandError) -> Void
+
+/// `AllCommands` defines this function, and the linker finds it. So the modules that run commands need not wait for the
+/// handlers to compile, and no program can use the table before it has its rows.
+@_silgen_name("a2_command_rows")
+private func linkedCommandRows() -> [Command]
 
 public struct Command: Sendable {
     /// A call refers to the spec in the table, through which it finds the handler.
@@ -30,32 +35,11 @@ public struct Command: Sendable {
         self.handler = handler
     }
 
-    fileprivate static let groups: [[Command]] = [
-        stringCommands, conditionalCommands, boundedIncrementCommands, multiStringCommands, stringRangeCommands,
-        counterCommands, lcsCommands, bitmapCommands,
-        bitfieldCommands, setCommands, setRandomCommands, setAlgebraCommands, hashCommands, fieldExpiryCommands,
-        hashReadingCommands,
-        listCommands, listSearchCommands, listMoveCommands, sortedSetCommands, sortedSetRangeCommands,
-        sortedSetPopCommands, sortedSetAlgebraCommands, geoCommands, geoSearchCommands, hyperLogLogCommands,
-        elementScanCommands, keyCommands, sortCommands, expiryCommands,
-        payloadCommands, migrateCommands, scanCommands, walkCommands,
-        transactionCommands, scriptCommands, functionCommands, blockingCommands, pubSubCommands, streamCommands,
-        streamReadCommands, groupCommands, pendingCommands, idempotenceCommands, streamInfoCommands, quotaCommands,
-        spendingCommands, documentCommands, documentReadingCommands, documentEditCommands, indexCommands, queryCommands,
-        connectionCommands, clientCommands, serverCommands, persistenceCommands, introspectionCommands,
-        diagnosticCommands, profilingCommands, memoryCommands, configurationCommands, infoCommands, debugCommands,
-        accessCommands,
-        a2Commands, historyCommands, healthCommands, conflictCommands, tokenCommands, digestCommands, peerCommands,
-        disputeCommands,
-        formatCommands, placementCommands,
-        invitationCommands, recordCommands,
-        clusterCommands, metricsCommands,
-        keyspaceCommands, versionCommands, replicationCommands, migrationCommands, relayCommands,
-    ]
+    fileprivate static let topLevel = linkedCommandRows()
 
     /// Every row, each followed by its subcommands: the order of `CommandSpec.index`. Never freed.
     @usableFromInline nonisolated(unsafe) static let all: UnsafeBufferPointer<Command> = {
-        let rows = groups.joined().flatMap { [$0] + $0.subcommands }
+        let rows = topLevel.flatMap { [$0] + $0.subcommands }
         precondition(rows.count == CommandTable.shared.rowCount, "rows and specs are numbered differently")
         let storage = UnsafeMutableBufferPointer<Command>.allocate(capacity: rows.count)
         _ = storage.initialize(from: rows)
@@ -64,7 +48,7 @@ public struct Command: Sendable {
 }
 
 extension CommandTable {
-    public static let shared = CommandTable(Command.groups.joined().map(\.spec))
+    public static let shared = CommandTable(Command.topLevel.map(\.spec))
 }
 
 extension Command.Reference {

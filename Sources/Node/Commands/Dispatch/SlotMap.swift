@@ -5,19 +5,19 @@ import A2NodeState
 import A2Options
 import A2PeerWire
 
-struct SlotMap {
-    struct Home {
-        let number: UInt8
+public struct SlotMap {
+    public struct Home {
+        public let number: UInt8
         /// 40 hexadecimal digits, the same on every node and after a restart.
-        let id: String
-        let host: String
-        let port: Int
-        var slots: [ClosedRange<Int>] = []
+        public let id: String
+        public let host: String
+        public let port: Int
+        public var slots: [ClosedRange<Int>] = []
     }
 
-    private(set) var homes: [Home]
+    public private(set) var homes: [Home]
 
-    init(_ node: Node, for session: borrowing Session) {
+    public init(_ node: Node, for session: borrowing Session) {
         let report = node.cluster.withLock { $0 }
         let settings = node.settings
         let isEncrypted = session.isEncrypted
@@ -52,7 +52,7 @@ struct SlotMap {
     }
 
     /// Without those of the partitions that have no holder in reach.
-    var slotCount: Int { homes.flatMap(\.slots).reduce(0) { $0 + $1.count } }
+    public var slotCount: Int { homes.flatMap(\.slots).reduce(0) { $0 + $1.count } }
 
     func partitions(of node: UInt8) -> PartitionSet {
         let ranges = homes.filter { $0.number == node }.flatMap(\.slots)

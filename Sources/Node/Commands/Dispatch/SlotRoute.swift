@@ -205,7 +205,7 @@ public enum SlotRoute {
 
 extension Invocation {
     /// The partitions whose keys KEYS, SCAN and DBSIZE report; nil for all.
-    var listedPartitions: PartitionSet? {
+    public var listedPartitions: PartitionSet? {
         if partitions.isSingle { return nil }
         if let scope = session.spread.scope { return scope }
         guard node.cluster.routing.listsOwnSlots, !session.spread.seesWholeKeyspace else { return nil }
@@ -213,7 +213,7 @@ extension Invocation {
     }
 
     /// The partitions that RANDOMKEY and the flushes visit; nil for all.
-    var scopedPartitions: PartitionSet? { partitions.isSingle ? nil : session.spread.scope }
+    public var scopedPartitions: PartitionSet? { partitions.isSingle ? nil : session.spread.scope }
 }
 
 extension Node {

@@ -68,7 +68,7 @@ public struct StorePlan {
 
 extension Invocation {
     /// Completes a STORE command from its prepared result. Returns false if there is none.
-    func storesPrepared(in index: Int, event: StaticString? = nil) -> Bool {
+    public func storesPrepared(in index: Int, event: StaticString? = nil) -> Bool {
         guard hasPreparedStore else { return false }
         let destination = key(index)
         let existed = destination.exists

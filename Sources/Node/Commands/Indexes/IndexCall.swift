@@ -18,7 +18,7 @@ public final class IndexCall: Equatable {
         _ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, protocolVersion: UInt8,
         on node: Node, nowMilliseconds: Int64
     ) throws(CommandError) {
-        let index = node.cluster.indexes.index(arguments[1], for: session)
+        let index = node.indexes.index(arguments[1], for: session)
         task = try IndexTask.make(
             command, arguments, session, index: index,
             setting: IndexTask.Setting(
@@ -27,7 +27,7 @@ public final class IndexCall: Equatable {
         guard Self.needsDocuments(command, arguments) else { return }
         let keyspaces = task.index.keyspaces(in: node.cluster.keyspaces.map)
         guard keyspaces.allSatisfy(\.isOpen) else { throw .keyspaceNotOpen }
-        guard keyspaces.count == session.strong.gathered?.count ?? 0 else {
+        guard keyspaces.count == (session.strong.gathered?.count ?? 0) else {
             throw session.strong.gathered == nil ? .crossKeyspace : .indexHasChanged
         }
     }
@@ -44,7 +44,7 @@ public final class IndexCall: Equatable {
         of command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, on node: Node
     ) -> [[UInt8]] {
         guard command.pointee.reach == .index else { return arguments.words }
-        return words(arguments, with: node.cluster.indexes.index(arguments[1], for: session))
+        return words(arguments, with: node.indexes.index(arguments[1], for: session))
     }
 
     private static func words(_ arguments: Arguments, with index: StoredIndex?) -> [[UInt8]] {

@@ -86,15 +86,15 @@ class IndexTask {
 }
 
 extension CommandError {
-    static func noIndex(_ name: ByteView) -> CommandError { .quoting("", name, ": no such index") }
+    public static func noIndex(_ name: ByteView) -> CommandError { .quoting("", name, ": no such index") }
 }
 
 /// The handler of every command whose reach is an index.
 @Sendable
-func walkIndex(_ call: inout Invocation) throws(CommandError) {
+public func walkIndex(_ call: inout Invocation) throws(CommandError) {
     let task: IndexTask
     if call.partitions.isSingle || call.session.spread.scope != nil {
-        let index = SearchIndex.reading(call.arguments[1], known: call.node.cluster.indexes.contents)
+        let index = SearchIndex.reading(call.arguments[1], known: call.node.indexes.contents)
         let setting = IndexTask.Setting(
             node: call.node, isPart: true, protocolVersion: call.reply.protocolVersion,
             nowMilliseconds: call.nowMilliseconds)
@@ -200,7 +200,7 @@ private final class IndexWalk: Walk {
 
 extension PartitionVisit {
     /// The partition must be `StoredIndexes.partition`.
-    func storedIndexes(_ node: Node) -> StoredIndexes {
-        StoredIndexes(node.cluster.indexes, hash: key(IndexDirectory.key, database: StoredUsers.database))
+    public func storedIndexes(_ node: Node) -> StoredIndexes {
+        StoredIndexes(node.indexes, hash: key(IndexDirectory.key, database: StoredUsers.database))
     }
 }

@@ -185,12 +185,12 @@ extension PartitionVisit {
     /// One slice of background work: it drops the parts of former indexes, and builds and refreshes the others. Returns
     /// whether more is ready. The caller has to end the frame, which has only read.
     public func maintainIndexes(on node: Node) -> Bool {
-        let generation = hasData && !node.isLoading ? node.cluster.indexes.generation : 0
+        let generation = hasData && !node.isLoading ? node.indexes.generation : 0
         if generation == 0, indexes.isEmpty { return false }
         if let rest = indexes.rest, rest.generation == generation, nowMilliseconds < rest.untilMilliseconds {
             return false
         }
-        let listed = generation == 0 ? [] : node.cluster.indexes.contents.indexes
+        let listed = generation == 0 ? [] : node.indexes.contents.indexes
         let wanted = listed.compactMap { ($0 as? SearchIndex).map(findOrAdd) }
         var dueMilliseconds = dropIndexes(otherThan: wanted)
         var stepsLeft = bucketsMax

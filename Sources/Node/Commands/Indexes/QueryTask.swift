@@ -1,58 +1,10 @@
-/// FT.SEARCH, FT.AGGREGATE and its cursors. Their replies have the layouts of Redis.
+/// The work of FT.SEARCH and FT.AGGREGATE, and the rows that a cursor keeps. The replies have the layouts of Redis.
 import A2Base
 import A2Keyspace
 import A2NodeState
 import A2RESP
 import A2Search
 import Synchronization
-
-private let queryCost: StaticString =
-    "O(M) for M entries of the query's words and tags, and O(N) in N documents for each range, pattern and vector."
-
-let queryCommands: [Command] = [
-    Command(
-        name: "FT.SEARCH", arity: -3, flags: [.readOnly, .walks], reach: .index, spread: .everyHome(.findings),
-        arguments: """
-            index query [NOCONTENT] [VERBATIM] [NOSTOPWORDS] [WITHSCORES] [WITHSORTKEYS] [INKEYS count key [key ...]] \
-            [INFIELDS count field [field ...]] [RETURN count field [field ...]] [SLOP slop] [INORDER] \
-            [LANGUAGE language] [SCORER scorer] [SORTBY field [ASC | DESC]] [LIMIT offset count] \
-            [TIMEOUT milliseconds] [PARAMS count name value [name value ...]] [DIALECT dialect]
-            """,
-        summary: "Finds the documents of an index that match a query, and replies with their number and one page.",
-        since: "8.0.0", group: "search", complexity: queryCost, handler: walkIndex),
-    Command(
-        name: "FT.AGGREGATE", arity: -3, flags: [.readOnly, .walks], reach: .index, spread: .everyHome(.findings),
-        arguments: """
-            index query [VERBATIM] [ADDSCORES] [SCORER scorer] [LOAD count field [field ...]] \
-            [APPLY expression AS name] [FILTER expression] \
-            [GROUPBY count property [property ...] [REDUCE function count [property] [AS name]]] \
-            [SORTBY count property [property ...] [MAX rows]] [LIMIT offset count] \
-            [WITHCURSOR [COUNT rows] [MAXIDLE milliseconds]] [TIMEOUT milliseconds] \
-            [PARAMS count name value [name value ...]] [DIALECT dialect]
-            """,
-        summary: "Passes the matches of a query through steps that compute, filter, group and sort rows.",
-        since: "8.0.0", group: "search", complexity: queryCost, tips: "nondeterministic_output_order",
-        handler: walkIndex),
-    Command(
-        name: "FT.CURSOR", arity: -2, summary: "Groups the subcommands for the cursors of FT.AGGREGATE.",
-        since: "8.0.0", group: "search", complexity: "See each subcommand.",
-        subcommands: [
-            Command(
-                name: "DEL", arity: 4, flags: [.readOnly, .noScript], arguments: "index cursor",
-                summary: "Frees the rows that a cursor still has.", since: "8.0.0", group: "search",
-                handler: deleteCursor),
-            Command(
-                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
-                summary: "Lists the subcommands with their arguments.", since: "8.0.0", group: "search",
-                handler: cursorHelp),
-            Command(
-                name: "READ", arity: -4, flags: [.readOnly, .noScript], arguments: "index cursor [COUNT rows]",
-                summary:
-                    "Replies with the next rows of a cursor. Only the node and the user that opened it can read it.",
-                since: "8.0.0", group: "search", complexity: "O(N) for N rows.", tips: "nondeterministic_output",
-                handler: readCursor),
-        ]),
-]
 
 final class QueryTask: IndexTask {
     private let run: QueryRun
@@ -242,13 +194,13 @@ extension Value {
 // MARK: Cursors
 
 /// The aggregation has run to its end, so a cursor's rows do not change. Only the thread that has taken it uses it.
-private final class QueryCursor: StoredCursor, @unchecked Sendable {
+public final class QueryCursor: StoredCursor, @unchecked Sendable {
     private var unread: ArraySlice<Row>
     private let totalCount: Int
     private let layout: RowLayout
-    var rowsPerRead: Int
-    let index: [UInt8]
-    let user: [UInt8]
+    public var rowsPerRead: Int
+    public let index: [UInt8]
+    public let user: [UInt8]
 
     init(_ rows: [Row], bytes: Int, of run: QueryRun, _ options: QueryPlan.CursorOptions, index: [UInt8], user: [UInt8])
     {
@@ -262,55 +214,17 @@ private final class QueryCursor: StoredCursor, @unchecked Sendable {
     }
 
     /// Writes the next rows, and stores the cursor if it has more.
-    func reply(to reply: inout ReplyWriter, id: Int64, _ node: Node, nowMilliseconds: Int64) throws(CommandError) {
+    public func reply(to reply: inout ReplyWriter, id: Int64, _ node: Node, nowMilliseconds: Int64) throws(CommandError)
+    {
         let next = ResultPage(totalCount: totalCount, layout, nil, protocolVersion: reply.protocolVersion)
         if !unread.isEmpty { next.append(unread.prefix(rowsPerRead)) }
         unread = unread.dropFirst(rowsPerRead)
         let hasMore = !unread.isEmpty
-        if hasMore, !node.cluster.indexes.store(self, as: id, nowMilliseconds: nowMilliseconds, node.memory) {
+        if hasMore, !node.indexes.store(self, as: id, nowMilliseconds: nowMilliseconds, node.memory) {
             throw .built("ERR this node has \(IndexDirectory.cursorCountMax) open cursors already")
         }
         reply.array(2)
         next.write(to: &reply)
         reply.integer(hasMore ? id : 0)
     }
-}
-
-extension Invocation {
-    fileprivate func takeCursor() throws(CommandError) -> (id: Int64, cursor: QueryCursor)? {
-        guard let index = node.cluster.indexes.index(arguments[2], for: session) else { throw .noIndex(arguments[2]) }
-        try index.requireAccess(by: session, command, arguments)
-        guard let id = arguments[3].canonicalInteger else { throw .fixed("Bad cursor ID") }
-        let user = session.user.name
-        let taken = node.cluster.indexes.takeCursor(id, node.memory) { stored in
-            (stored as? QueryCursor).map { $0.index == index.name && $0.user == user } ?? false
-        }
-        return (taken as? QueryCursor).map { (id, $0) }
-    }
-}
-
-@Sendable
-private func readCursor(_ call: inout Invocation) throws(CommandError) {
-    let hasCount = call.arguments.count == 6 && call.arguments.isWord(4, "count")
-    guard hasCount || call.arguments.count == 4 else { throw .syntax }
-    let count = hasCount ? try call.arguments.integer(5) : 0
-    guard let (id, cursor) = try call.takeCursor() else { throw .fixed("Cursor not found") }
-    if count > 0 { cursor.rowsPerRead = Int(count) }
-    try cursor.reply(to: &call.reply, id: id, call.node, nowMilliseconds: call.nowMilliseconds)
-}
-
-@Sendable
-private func deleteCursor(_ call: inout Invocation) throws(CommandError) {
-    guard try call.takeCursor() != nil else { throw .fixed("Cursor does not exist") }
-    call.reply.ok()
-}
-
-@Sendable
-private func cursorHelp(_ call: inout Invocation) throws(CommandError) {
-    call.replyHelp([
-        "DEL index cursor",
-        "    Frees the rows that a cursor still has.",
-        "READ index cursor [COUNT rows]",
-        "    Replies with the next rows, and with the cursor or 0.",
-    ])
 }

@@ -7,17 +7,17 @@ import A2NodeState
 import A2Search
 
 /// Its bytes are the arguments of FT.CREATE, so every node reads them with the parser of that command.
-final class SearchIndex: StoredIndex, @unchecked Sendable {
+public final class SearchIndex: StoredIndex, @unchecked Sendable {
     let schema: Schema
     /// The arguments after the name.
-    let words: [[UInt8]]
+    public let words: [[UInt8]]
     /// One for each field of an index on JSON.
     let paths: [DocumentPath]
     let fingerprint: UInt32
 
     private static let bytesMax = 1 << 20
 
-    init(name: [UInt8], words: [[UInt8]]) throws(CommandError) {
+    public init(name: [UInt8], words: [[UInt8]]) throws(CommandError) {
         var bytes = ByteBuffer()
         bytes.append(words: [name] + words)
         guard bytes.count <= Self.bytesMax else { throw .fixed("ERR the definition of an index is larger than 1 MB") }
@@ -47,12 +47,12 @@ final class SearchIndex: StoredIndex, @unchecked Sendable {
 
     /// These commands name no key, so the usual check would let any user pass. A change of the index affects every reader of
     /// its keys, so it needs the permission to write them.
-    func isAllowed(to session: borrowing Session, _ command: Command.Reference, _ arguments: Arguments) -> Bool {
+    public func isAllowed(to session: borrowing Session, _ command: Command.Reference, _ arguments: Arguments) -> Bool {
         let use: KeyUse = command.pointee.flags.mayWrite ? .both : .read
         return session.access?.allows(command, arguments, prefixes: prefixes, use) ?? true
     }
 
-    func requireAccess(by session: borrowing Session, _ command: Command.Reference, _ arguments: Arguments)
+    public func requireAccess(by session: borrowing Session, _ command: Command.Reference, _ arguments: Arguments)
         throws(CommandError)
     {
         if isAllowed(to: session, command, arguments) { return }
@@ -68,11 +68,11 @@ func searching<Result>(_ body: () throws(SearchError) -> Result) throws(CommandE
 }
 
 /// The stored hash. Its partition must be locked.
-struct StoredIndexes {
+public struct StoredIndexes {
     private let hash: KeyHandle
     private let directory: IndexDirectory
 
-    static var partition: Int { StoredUsers.partition }
+    public static var partition: Int { StoredUsers.partition }
 
     init(_ directory: IndexDirectory, hash: KeyHandle) {
         self.directory = directory
@@ -80,7 +80,7 @@ struct StoredIndexes {
     }
 
     /// Nil removes the field. Call `publish` after the last change.
-    func set(_ kind: IndexDirectory.FieldKind, named name: [UInt8], to value: [UInt8]?) {
+    public func set(_ kind: IndexDirectory.FieldKind, named name: [UInt8], to value: [UInt8]?) {
         ([kind.rawValue] + name).withView { field in
             guard let value else {
                 _ = hash.makeCollection(.hash)?.remove(field)
@@ -91,7 +91,7 @@ struct StoredIndexes {
     }
 
     /// Removes definitions, and their aliases.
-    func remove(where isMeant: ([UInt8]) -> Bool) {
+    public func remove(where isMeant: ([UInt8]) -> Bool) {
         let contents = directory.contents
         for index in contents.indexes where isMeant(index.name) { set(.definition, named: index.name, to: nil) }
         let aliases = contents.aliases.filter { isMeant($0.value) }.keys
@@ -125,8 +125,8 @@ struct StoredIndexes {
 }
 
 extension Invocation {
-    var storedIndexes: StoredIndexes {
-        StoredIndexes(node.cluster.indexes, hash: systemKey(named: IndexDirectory.key, database: StoredUsers.database))
+    public var storedIndexes: StoredIndexes {
+        StoredIndexes(node.indexes, hash: systemKey(named: IndexDirectory.key, database: StoredUsers.database))
     }
 
     /// The caller holds `StoredUsers.partition`.
@@ -137,7 +137,7 @@ extension Invocation {
 
 extension IndexDirectory {
     /// Only one database has indexes.
-    func index(_ name: ByteView, for session: borrowing Session) -> SearchIndex? {
+    public func index(_ name: ByteView, for session: borrowing Session) -> SearchIndex? {
         session.database == DerivedIndex.database ? contents.index(namedOrAliased: name.array) as? SearchIndex : nil
     }
 }

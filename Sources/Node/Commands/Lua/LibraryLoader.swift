@@ -15,7 +15,7 @@ public final class LibraryLoader {
     private let state: OpaquePointer
     private let host: ScriptHost
     private unowned let node: Node
-    var memoryBytesMax: Int
+    public var memoryBytesMax: Int
     /// By `Library.id`.
     private var loaded: [Int: Loaded] = [:]
     /// The functions that this thread has called in `generation`.
@@ -90,10 +90,10 @@ public final class LibraryLoader {
     // MARK: validation
 
     /// The functions that a text registers. Leaves nothing behind in this thread's Lua state.
-    func functions(of text: LibraryText) throws(CommandError) -> [LibraryFunction] { discard(try run(text)) }
+    public func functions(of text: LibraryText) throws(CommandError) -> [LibraryFunction] { discard(try run(text)) }
 
     /// Examines all unexamined libraries. Throws if the command is interrupted.
-    func examineStored() throws(CommandError) {
+    public func examineStored() throws(CommandError) {
         while let library = catalog.nextUnexamined { try examine(library) }
     }
 

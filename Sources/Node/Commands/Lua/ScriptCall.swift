@@ -12,7 +12,7 @@ public struct ScriptCall {
 
     public let source: Source
     /// Arguments that are KEYS; ARGV follows them.
-    let keys: Range<Int>
+    public let keys: Range<Int>
     /// One of the _RO variants.
     public let isReadOnly: Bool
 

@@ -1,21 +1,22 @@
 /// Helpers shared by the collection commands: key access, argument parsing and iteration.
 import A2Base
 import A2CRDT
+import A2JSON
 import A2Keyspace
 import A2NodeState
 import A2RESP
 
 /// The conflict note of the STORE commands.
-let storeConflict: StaticString =
+public let storeConflict: StaticString =
     "the result is computed from this node's data and stored as a new write; the elements of concurrent results merge"
 
 extension Invocation {
     /// Looks up a collection for reading and counts a hit or a miss; nil if the key is missing.
-    func collection(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
+    public func collection(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
         try collection(of: key(index), type)
     }
 
-    func collection(of key: KeyHandle, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
+    public func collection(of key: KeyHandle, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
         switch key.readCollection(type) {
         case .missing: return nil
         case .wrongType: throw .wrongType
@@ -24,7 +25,7 @@ extension Invocation {
     }
 
     /// The collection that a command changes; nil where there is none.
-    func collectionToChange(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
+    public func collectionToChange(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
         switch key(index).changeCollection(type) {
         case .missing: return nil
         case .wrongType: throw .wrongType
@@ -33,21 +34,21 @@ extension Invocation {
     }
 
     /// Looks up or creates a collection to add elements to. A new one becomes visible with its first element.
-    func collectionToFill(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle {
+    public func collectionToFill(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle {
         try collectionToFill(of: key(index), type)
     }
 
     /// Peers, snapshots and digests hash the key name once per element. This bounds the work that one small request can
     /// cause them.
     @inline(__always)
-    func requireShortName(at index: Int, writes: @autoclosure () -> Int) throws(CommandError) {
+    public func requireShortName(at index: Int, writes: @autoclosure () -> Int) throws(CommandError) {
         let nameBytes = arguments[index].count
         if nameBytes > 1024, writes() > max((1 << 30) / nameBytes, 1) {
             throw .fixed("ERR the key name is too long for so many elements in one command")
         }
     }
 
-    func collectionToFill(of key: KeyHandle, _ type: ValueType) throws(CommandError) -> CollectionHandle {
+    public func collectionToFill(of key: KeyHandle, _ type: ValueType) throws(CommandError) -> CollectionHandle {
         guard let collection = key.makeCollection(type) else { throw .wrongType }
         return collection
     }
@@ -55,7 +56,7 @@ extension Invocation {
 
 extension Arguments {
     /// Parses the count of SPOP and similar commands.
-    func positiveInteger(_ index: Int) throws(CommandError) -> Int {
+    public func positiveInteger(_ index: Int) throws(CommandError) -> Int {
         guard let number = self[index].canonicalInteger, number >= 0 else {
             throw .fixed("ERR value is out of range, must be positive")
         }
@@ -63,7 +64,7 @@ extension Arguments {
     }
 
     /// Parses the count of SRANDMEMBER and HRANDFIELD; a negative count allows repeats.
-    func signedCount(_ index: Int) throws(CommandError) -> Int {
+    public func signedCount(_ index: Int) throws(CommandError) -> Int {
         let number = try integer(index)
         guard number > .min else {
             throw .fixed(
@@ -79,7 +80,7 @@ private let repeatsMax: Int64 = 10_000_000
 
 extension CollectionHandle {
     /// Visits up to `wanted` distinct random elements, which are valid until the next write.
-    func randomElements(_ wanted: Int, _ body: (CollectionElement) -> Void) {
+    public func randomElements(_ wanted: Int, _ body: (CollectionElement) -> Void) {
         let count = count
         if wanted >= count { return forEach(body) }
         // If many are wanted, select them in one pass. If few are, draw at random, since duplicates are rare.
@@ -105,10 +106,13 @@ extension CollectionHandle {
 
 extension Range<Int> {
     /// The index range of LRANGE and ZRANGE: both ends are inclusive, and negative indexes count from the end.
-    init(from start: Int64, through stop: Int64, of count: Int) {
+    public init(from start: Int64, through stop: Int64, of count: Int) {
         let count = Int64(count)
         let first = Swift.max(start < 0 ? start + count : start, 0)
         let last = Swift.min(stop < 0 ? stop + count : stop, count - 1)
         self = first <= last ? Int(first)..<Int(last) + 1 : 0..<0
     }
 }
+
+/// For the background work of a partition: see `CollectionHandle.strayEdits`.
+public func strayEdits(ofDocument document: CollectionHandle) -> [Int] { document.strayEdits }

@@ -8,12 +8,12 @@ import A2Options
 private let embeddedBytesMax = 44
 
 /// The size limits of Redis' compact encodings.
-struct EncodingThresholds: Sendable {
+public struct EncodingThresholds: Sendable {
     fileprivate let integers, setEntries, setBytes, hashEntries, hashBytes, sortedSetEntries, sortedSetBytes: Int
     /// The limit for lists: an element count or, if negative, a power-of-two size class in kilobytes.
     fileprivate let listSize: Int
 
-    init(_ settings: Settings) {
+    public init(_ settings: Settings) {
         integers = settings.threshold("set-max-intset-entries")
         setEntries = settings.threshold("set-max-listpack-entries")
         setBytes = settings.threshold("set-max-listpack-value")
@@ -27,7 +27,7 @@ struct EncodingThresholds: Sendable {
 
 extension KeyHandle {
     /// The value, if Redis would encode this string as an integer.
-    func encodedInteger(isRaw: Bool) -> Int64? {
+    public func encodedInteger(isRaw: Bool) -> Int64? {
         switch peek() {
         case .integer(let number): number
         case .bytes(let view): isRaw ? nil : view.canonicalInteger
@@ -36,7 +36,7 @@ extension KeyHandle {
     }
 
     /// The key must exist.
-    func encodingName(isRaw: Bool, _ thresholds: EncodingThresholds) -> StaticString {
+    public func encodingName(isRaw: Bool, _ thresholds: EncodingThresholds) -> StaticString {
         if let collection = peekCollection() { return collection.encodingName(thresholds) }
         if encodedInteger(isRaw: isRaw) != nil { return "int" }
         if case .bytes(let view) = peek(), view.count <= embeddedBytesMax, !isRaw { return "embstr" }

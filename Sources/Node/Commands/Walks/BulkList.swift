@@ -7,17 +7,19 @@ import A2RESP
 
 /// Collects bulk strings for an array whose length is known only at the end. They are sent directly from the blocks,
 /// because concatenating millions of them would stall the event loop.
-final class BulkList {
-    private(set) var count = 0
+public final class BulkList {
+    public private(set) var count = 0
     private var blocks: [CountedBlock] = []
 
     private static let blockBytes = 64 * 1024
+
+    public init() {}
 
     deinit {
         for block in blocks { block.release() }
     }
 
-    func append(_ name: ByteView) {
+    public func append(_ name: ByteView) {
         count += 1
         let block = block(withRoomFor: name.count + 25)
         var place = block.bytes + block.count
@@ -34,7 +36,7 @@ final class BulkList {
     }
 
     /// Appends the elements of an encoded array of bulk strings.
-    func append(array: ByteView) {
+    public func append(array: ByteView) {
         guard let end = array.firstIndex(of: 10), end > 2, let length = array.slice(1, end - 2).canonicalInteger,
             1...Int64(array.count) ~= length
         else { return }
@@ -42,7 +44,7 @@ final class BulkList {
     }
 
     /// Appends elements of any type.
-    func append(encoded elements: ByteView, count: Int) {
+    public func append(encoded elements: ByteView, count: Int) {
         self.count += count
         let block = block(withRoomFor: elements.count)
         (block.bytes + block.count).update(from: elements.start, count: elements.count)
@@ -56,7 +58,7 @@ final class BulkList {
         return block
     }
 
-    func write(to reply: inout ReplyWriter) {
+    public func write(to reply: inout ReplyWriter) {
         reply.array(count)
         guard blocks.count > 1 else {
             if let block = blocks.first { reply.append(encoded: block.view) }
@@ -71,7 +73,9 @@ final class BulkList {
 
 extension PartitionVisit {
     /// Like `visitKeys`, but skips keys outside the user's ACL patterns.
-    func listKeys(_ database: Int, from position: UInt64, among listable: ListableKeys?, _ body: (WalkedKey) -> Void)
+    public func listKeys(
+        _ database: Int, from position: UInt64, among listable: ListableKeys?, _ body: (WalkedKey) -> Void
+    )
         -> UInt64?
     {
         visitKeys(database, from: position) { if listable?.contains($0.name) != false { body($0) } }
@@ -80,14 +84,14 @@ extension PartitionVisit {
 
 extension Invocation {
     /// Nil for all keys.
-    var listableKeys: ListableKeys? { withoutHiddenKeys(session.access?.listableKeys(command, arguments)) }
+    public var listableKeys: ListableKeys? { withoutHiddenKeys(session.access?.listableKeys(command, arguments)) }
 
     /// As the client's own node sees them.
-    var strongConverted: [KeyspaceID] {
+    public var strongConverted: [KeyspaceID] {
         session.spread.scope == nil ? node.cluster.keyspaces.contents.strongConverted : session.spread.strongAtOrigin
     }
 
-    func withoutHiddenKeys(_ keys: ListableKeys?) -> ListableKeys? {
+    public func withoutHiddenKeys(_ keys: ListableKeys?) -> ListableKeys? {
         guard node.cluster.keyspaces.generation != 0, !partitions.isSingle else { return keys }
         let database = session.database
         var visible = keys ?? .all

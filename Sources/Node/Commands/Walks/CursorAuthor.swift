@@ -7,7 +7,7 @@ import A2Base
 import A2Keyspace
 import A2NodeState
 
-struct CursorAuthor {
+public struct CursorAuthor {
     private static let bits = 24
     private static let mask: UInt64 = 1 << bits - 1
     private static let unusedBits = 64 - Partition.positionBits
@@ -17,23 +17,23 @@ struct CursorAuthor {
     private let mark: UInt64
 
     /// Nil where a client always reaches the same process.
-    init?(_ call: borrowing Invocation) {
+    public init?(_ call: borrowing Invocation) {
         guard !call.partitions.isSingle, call.node.cluster.routing.hasBeenSpread else { return nil }
         mark = call.node.identity.runID.withBytes { keyHash($0, seed: 0) } & Self.mask
     }
 
     /// The first position from this one on at which a call may end; nil if there is none.
-    static func end(from position: UInt64) -> UInt64? {
+    public static func end(from position: UInt64) -> UInt64? {
         position > ~fineMask ? nil : (position + fineMask) & ~fineMask
     }
 
-    func signed(_ position: UInt64) -> UInt64 {
+    public func signed(_ position: UInt64) -> UInt64 {
         assert(position & Self.fineMask == 0, "a call ended between two positions")
         return position == 0 ? 0 : position | mark << Self.unusedBits
     }
 
     /// The start, for another author's position.
-    func position(ofSigned signed: UInt64) -> UInt64 {
+    public func position(ofSigned signed: UInt64) -> UInt64 {
         signed >> Self.unusedBits & Self.mask == mark ? signed & ~Self.fineMask : 0
     }
 }

@@ -17,10 +17,10 @@ public struct PartitionVisit {
         self.bucketsMax = bucketsMax
     }
 
-    var versions: VersionVector { partition.pointee.versions }
+    public var versions: VersionVector { partition.pointee.versions }
     /// False on a node of a spread cluster that has no usable copy of the partition.
-    var hasData: Bool { partition.pointee.phase.hasData }
-    var accessClock: AccessClock { context.pointee.access }
+    public var hasData: Bool { partition.pointee.phase.hasData }
+    public var accessClock: AccessClock { context.pointee.access }
 
     var nowMilliseconds: Int64 { context.pointee.nowMilliseconds }
     /// Inside a transaction or a script.
@@ -42,14 +42,14 @@ public struct PartitionVisit {
 
     func markDraftedKeysDirty() { partition.pointee.markDraftedKeysDirty(&context.pointee) }
 
-    func unstableStamps(ofAllReplicas: Bool) -> [Stamp] {
+    public func unstableStamps(ofAllReplicas: Bool) -> [Stamp] {
         partition.pointee.causal.unstableStamps.filter { ofAllReplicas || $0.replica == partition.pointee.replica }
     }
 
-    func randomNumber(below bound: Int) -> Int { context.pointee.random.below(bound) }
+    public func randomNumber(below bound: Int) -> Int { context.pointee.random.below(bound) }
     public func keyCount(database: Int) -> Int { partition.pointee.count(database: database) }
     func hash(of name: ByteView) -> UInt64 { partition.pointee.hash(of: name) }
-    func position(of key: WalkedKey) -> UInt64 { partition.pointee.hash(of: key.name) }
+    public func position(of key: WalkedKey) -> UInt64 { partition.pointee.hash(of: key.name) }
     func add(to survey: inout KeyspaceCensus) { survey.add(partition.pointee) }
 
     /// The partition must be `StoredSource.partition`.
@@ -62,7 +62,7 @@ public struct PartitionVisit {
     }
 
     /// Visits the keys of a random bucket.
-    func sampleKeys(_ database: Int, _ body: (WalkedKey) -> Void) {
+    public func sampleKeys(_ database: Int, _ body: (WalkedKey) -> Void) {
         let place = context.pointee.random.next()
         partition.pointee.sampleKeys(
             database: database, at: place, nowMilliseconds: context.pointee.nowMilliseconds, body)

@@ -3,12 +3,12 @@ import A2Base
 import A2Keyspace
 import A2NodeState
 
-struct KeyspaceCensus {
-    struct Database {
-        var keys = 0
-        var volatileKeys = 0
+public struct KeyspaceCensus {
+    public struct Database {
+        public var keys = 0
+        public var volatileKeys = 0
         /// The mean deadline over the partitions that have sampled one, and their number of keys.
-        private(set) var meanDeadlineMilliseconds: Int64?
+        public private(set) var meanDeadlineMilliseconds: Int64?
         private var sampledKeys = 0
 
         mutating func add(meanDeadlineMilliseconds mean: Int64, keys: Int) {
@@ -19,15 +19,15 @@ struct KeyspaceCensus {
         }
     }
 
-    var databases: [Database]
-    var spanBytes = 0
-    var quotas = QuotaCounts()
+    public var databases: [Database]
+    public var spanBytes = 0
+    public var quotas = QuotaCounts()
     /// The oldest settle cut among partitions with writes that are not yet stable.
-    var oldestUnsettledMilliseconds: Int64?
+    public var oldestUnsettledMilliseconds: Int64?
     /// For each replica, its latest write applied in any partition.
-    var latest = VersionVector()
+    public var latest = VersionVector()
 
-    var keyCount: Int { databases.reduce(0) { $0 + $1.keys } }
+    public var keyCount: Int { databases.reduce(0) { $0 + $1.keys } }
 
     mutating func add(_ partition: borrowing Partition) {
         for database in databases.indices {
@@ -48,13 +48,13 @@ struct KeyspaceCensus {
     }
 }
 
-final class SurveyWalk: Walk {
+public final class SurveyWalk: Walk {
     private let node: Node
     private var survey: KeyspaceCensus
     private let reply: (inout Invocation, KeyspaceCensus) -> Void
 
     /// `reply` is called after all partitions have been visited.
-    init(_ node: Node, reply: @escaping (inout Invocation, KeyspaceCensus) -> Void) {
+    public init(_ node: Node, reply: @escaping (inout Invocation, KeyspaceCensus) -> Void) {
         self.node = node
         self.reply = reply
         survey = KeyspaceCensus(
@@ -65,13 +65,13 @@ final class SurveyWalk: Walk {
         }
     }
 
-    override func visit(_ visit: inout PartitionVisit) {
+    public override func visit(_ visit: inout PartitionVisit) {
         visit.add(to: &survey)
         node.memory.report(visit.partition)
         advance()
     }
 
-    override func passParked() -> Bool {
+    public override func passParked() -> Bool {
         guard let summary = partition.flatMap({ node.parked[$0] }) else { return false }
         for (database, counts) in zip(survey.databases.indices, summary.databases) {
             survey.databases[database].keys += counts.keys
@@ -83,5 +83,5 @@ final class SurveyWalk: Walk {
         return true
     }
 
-    override func finish(_ call: inout Invocation) { reply(&call, survey) }
+    public override func finish(_ call: inout Invocation) { reply(&call, survey) }
 }

@@ -240,7 +240,7 @@ struct Admission {
             // Applications define their indexes at every start, and expect this error.
             let isDefined =
                 arguments.isWord(0, "ft.create")
-                && node.cluster.indexes.contents.index(named: arguments[1].array) != nil
+                && node.indexes.contents.index(named: arguments[1].array) != nil
             throw isDefined ? .indexExists : error
         case .copy, .unaffected:
             if case .copy = target { keyspaces = nil }
@@ -310,7 +310,7 @@ struct Admission {
     {
         let target =
             hasValidArity
-            ? KeyspaceRoute.of(command, arguments, session.pointee, in: keyspaces, indexes: node.cluster.indexes)
+            ? KeyspaceRoute.of(command, arguments, session.pointee, in: keyspaces, indexes: node.indexes)
             : .local
         if let open = session.pointee.strong.openKeyspace, !joinsRequest(for: open, target) {
             return .wait(.earlierReplies)

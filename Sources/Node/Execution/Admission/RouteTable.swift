@@ -191,7 +191,7 @@ public final class RouteTable {
     /// The partitions that the former home can still serve as well as the next one.
     private func keepable(in handover: Handover) -> PartitionSet {
         guard !faults.contains(.acceptsLaggingHome), isLinked(handover.from), !stopping.contains(handover.from),
-            let former = view[handover.from], former.trouble <= view[handover.to]?.trouble ?? .max
+            let former = view[handover.from], former.trouble <= (view[handover.to]?.trouble ?? .max)
         else { return PartitionSet() }
         return handover.partitions.intersection(former.takingClients)
     }

@@ -71,7 +71,7 @@ public struct RoutingView: Equatable {
             let id = peer.node
             guard let holding = holdings.peers[id], !holders.contains(where: { $0.node == id }) else { continue }
             var holder = Holder(node: id, holding)
-            holder.isResponsive = peer.silentMilliseconds ?? .max < ClusterReport.Peer.silentMillisecondsMax
+            holder.isResponsive = (peer.silentMilliseconds ?? .max) < ClusterReport.Peer.silentMillisecondsMax
             if peer.region != region {
                 holder.distance = 1 + Int((roundTrips[peer.region] ?? 1 << 30) / Self.distanceStepMilliseconds)
             }

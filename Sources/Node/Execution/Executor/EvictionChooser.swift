@@ -42,7 +42,7 @@ public struct EvictionChooser {
             }
             locking.release(index)
             // A sample may have only hot keys, above all in a partition that has few others left.
-            let rounds = sampler.best?.coldness ?? 0 < coldnessMin ? 4 : 1
+            let rounds = (sampler.best?.coldness ?? 0) < coldnessMin ? 4 : 1
             if sampler.sampledCount >= rounds * samples { break }
         }
         guard let best = sampler.best else { return nil }

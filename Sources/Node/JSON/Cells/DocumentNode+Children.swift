@@ -142,7 +142,7 @@ extension DocumentNode {
         // The packed element that the next added one precedes.
         var boundary = added.first.map { packedIndex(from: cells.rest(at: $0)) }
         try forEachPacked { (index, _, value) throws(Failure) in
-            while boundary ?? .max <= index {
+            while (boundary ?? .max) <= index {
                 try body(element(addedBy: added.removeFirst(), mayBeReplaced: mayBeReplaced))
                 boundary = added.first.map { packedIndex(from: cells.rest(at: $0)) }
             }

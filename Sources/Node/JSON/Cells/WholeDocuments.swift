@@ -100,7 +100,7 @@ extension VisibleValue {
         let text = storage.withView { storage in
             var reader = ByteReader(storage)
             let listed = cells.map { (name: reader.view($0.key.count), value: reader.view($0.value.count)) }
-            let sorted = DocumentCells.listed(listed.sorted { $0.name < $1.name })
+            let sorted = DocumentCells.listed(listed.sortedInline { $0.name < $1.name })
             return root.withView { DocumentNode(root: $0, cells: sorted).withValue(\.text) }
         }
         self = .collection(.json, [text])

@@ -151,7 +151,7 @@ struct DocumentParser: ~Copyable {
         var members = Array(PackedValue(builder.view.dropFirst(start)).children)
         var repeats = Set<Int>()
         var first: Int?
-        for index in members.indices.sorted(by: { (members[$0].name, $0) < (members[$1].name, $1) }) {
+        for index in members.indices.sortedInline(by: { (members[$0].name, $0) < (members[$1].name, $1) }) {
             if let first, members[first].name == members[index].name {
                 members[first].value = members[index].value
                 repeats.insert(index)

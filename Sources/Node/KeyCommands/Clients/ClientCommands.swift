@@ -1,5 +1,6 @@
 /// The CLIENT command. Subcommands that affect other connections are carried out by the server.
 import A2Base
+import A2Commands
 import A2NodeState
 import A2RESP
 
@@ -241,17 +242,6 @@ private func clientPause(_ call: inout Invocation) throws(CommandError) {
     }
     let timeout = try call.timeoutMilliseconds(2)
     call.effect = .host(.clientPause(milliseconds: timeout, writesOnly: writesOnly))
-}
-
-extension Invocation {
-    /// Parses a timeout in milliseconds, with Redis' error texts.
-    func timeoutMilliseconds(_ index: Int) throws(CommandError) -> Int64 {
-        guard let timeout = arguments[index].canonicalInteger else {
-            throw .fixed("ERR timeout is not an integer or out of range")
-        }
-        guard timeout >= 0 else { throw .fixed("ERR timeout is negative") }
-        return timeout
-    }
 }
 
 @Sendable

@@ -1,5 +1,6 @@
 /// Parses the filters of CLIENT LIST and CLIENT KILL, which are those of Valkey 9.
 import A2Base
+import A2Commands
 import A2NodeState
 import A2RESP
 

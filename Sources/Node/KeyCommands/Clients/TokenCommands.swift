@@ -1,5 +1,6 @@
 /// A2.TOKEN and A2.AWAIT, with which a client reads its own writes on another node.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2PeerWire
@@ -29,28 +30,6 @@ let tokenCommands: [Command] = [
         call.effect = .host(.awaitVisibility(wait))
     },
 ]
-
-public struct VisibilityWait: Sendable {
-    public let token: SessionToken
-    public let timeoutMilliseconds: Int64
-    /// The partitions that may still lack a write.
-    public var unconfirmed: PartitionSet
-
-    public static let timedOut = CommandError.fixed("TRYAGAIN The writes of the token have not reached this node yet")
-
-    public init(_ arguments: Arguments, on node: Node) throws(CommandError) {
-        token = try SessionToken(text: arguments[1], cluster: node.tokenCluster)
-        timeoutMilliseconds = try arguments.integer(2)
-        guard 0...60_000 ~= timeoutMilliseconds else {
-            throw .fixed("ERR the timeout is between 0 and 60000 milliseconds")
-        }
-        unconfirmed = token.partitions
-    }
-}
-
-extension Node {
-    public var tokenCluster: UInt64 { UInt64(truncatingIfNeeded: cluster.withLock { $0.clusterID }?.rawValue ?? 0) }
-}
 
 /// The latest write of this node in a partition is at least as late as the client's.
 private final class TokenWalk: Walk {

@@ -1,5 +1,6 @@
 /// MULTI, EXEC, DISCARD, WATCH, UNWATCH. `Execution/Executor/Executor+Transaction` runs the queue.
 
+import A2Commands
 import A2NodeState
 import A2RESP
 

@@ -3,6 +3,7 @@
 /// The value is a string, as in Redis. PFADD writes a patch that raises registers, so concurrent additions merge.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

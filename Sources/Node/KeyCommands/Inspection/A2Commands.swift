@@ -1,6 +1,7 @@
 /// a2's own inspection commands: a key's CRDT metadata, the node's version vectors, and a partition's state.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2Options

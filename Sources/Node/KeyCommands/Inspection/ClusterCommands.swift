@@ -1,5 +1,6 @@
 /// CLUSTER, which lets Redis Cluster clients spread their load over a region. Nodes reply MOVED only with `redirect`.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -203,7 +204,7 @@ private func shards(_ call: inout Invocation) throws(CommandError) {
 private func keysInSlot(_ call: inout Invocation) throws(CommandError) {
     let slot = Int(try call.arguments.integer(2))
     let limit = call.arguments.count > 3 ? Int(try call.arguments.integer(3)) : nil
-    guard 0..<Slots.count ~= slot, limit ?? 0 >= 0 else {
+    guard 0..<Slots.count ~= slot, (limit ?? 0) >= 0 else {
         throw .fixed(limit == nil ? "ERR Invalid slot" : "ERR Invalid slot or number of keys")
     }
     call.effect = .walk(SlotWalk(slot, database: call.session.database, limit: limit, listable: call.listableKeys))
@@ -232,10 +233,10 @@ private final class SlotWalk: Walk {
         for _ in 0..<visit.bucketsMax {
             let next = visit.listKeys(database, from: position, among: listable) { key in
                 guard Slots.slot(of: key.name) == slot else { return }
-                if count < limit ?? 0 { found.append(key.name) }
+                if count < (limit ?? 0) { found.append(key.name) }
                 count += 1
             }
-            guard let next, count < limit ?? .max else {
+            guard let next, count < (limit ?? .max) else {
                 partition = nil
                 return
             }

@@ -1,5 +1,6 @@
 /// The DEBUG subcommands that Redis client tests use. Available only if the operator enables them.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2Options

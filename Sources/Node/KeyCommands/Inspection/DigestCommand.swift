@@ -1,5 +1,6 @@
 /// A2.DIGEST: checks whether two nodes have the same data, and narrows a difference down to keys.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2Options
@@ -193,7 +194,7 @@ private final class DigestWalk: Walk {
         guard let part = scope.part(of: name) else { return }
         let handle = visit.key(name, database: database)
         let stored = handle.coldFingerprint(key: clusterKey)
-        if stored == nil, handle.peekCollection()?.count ?? 0 > 16 {
+        if stored == nil, (handle.peekCollection()?.count ?? 0) > 16 {
             return large.append((KeyLine(database: database, key: name.array, fingerprint: 0), part, CellPosition()))
         }
         guard let fingerprint = stored ?? handle.fingerprint(key: clusterKey) else { return }

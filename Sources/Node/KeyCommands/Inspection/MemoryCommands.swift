@@ -1,6 +1,7 @@
 /// MEMORY: memory use per key and in total.
 import A2Backlog
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

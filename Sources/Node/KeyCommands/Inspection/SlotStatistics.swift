@@ -1,17 +1,9 @@
 /// CLUSTER SLOT-STATS. Each node reports only its share of the slots, so that clients can add up the nodes' replies.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
-
-extension Arguments {
-    func slot(_ index: Int) throws(CommandError) -> Int {
-        guard let slot = self[index].canonicalInteger, 0..<Int64(Slots.count) ~= slot else {
-            throw .fixed("ERR Invalid or out of range slot")
-        }
-        return Int(slot)
-    }
-}
 
 @Sendable
 func slotStatistics(_ call: inout Invocation) throws(CommandError) {

@@ -1,6 +1,7 @@
 /// Document lookup for the JSON commands, and their replies for the two kinds of path, which match those of Redis.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2JSON
 import A2Keyspace
 import A2NodeState

@@ -1,6 +1,7 @@
 /// The JSON commands that write, replace and remove values. `DocumentCells` explains how their edits merge.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2JSON
 import A2Keyspace
 import A2NodeState

@@ -2,6 +2,7 @@
 import A2Base
 import A2CIntrinsics
 import A2CRDT
+import A2Commands
 import A2JSON
 import A2Keyspace
 import A2NodeState

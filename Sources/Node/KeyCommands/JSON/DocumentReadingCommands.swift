@@ -1,6 +1,7 @@
 /// The JSON commands that read. For a legacy path they reply for its first match.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2JSON
 import A2Keyspace
 import A2NodeState
@@ -54,9 +55,6 @@ private func reading(_ name: StaticString, _ summary: StaticString, handler: @es
         name: name, arity: -2, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key [path]", summary: summary,
         since: "8.0.0", group: "json", complexity: pathCost, handler: handler)
 }
-
-/// For the background work of a partition: see `CollectionHandle.strayEdits`.
-public func strayEdits(ofDocument document: CollectionHandle) -> [Int] { document.strayEdits }
 
 // MARK: JSON.GET
 

@@ -1,5 +1,6 @@
 /// Key expiration: the EXPIRE and TTL families, and PERSIST.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -78,65 +79,6 @@ private func deadlineRow(
 }
 
 // MARK: Setting
-
-struct ExpiryConditions: OptionSet {
-    let rawValue: UInt8
-
-    static let onlyIfNone = ExpiryConditions(rawValue: 1)
-    static let onlyIfSome = ExpiryConditions(rawValue: 2)
-    static let onlyIfLater = ExpiryConditions(rawValue: 4)
-    static let onlyIfEarlier = ExpiryConditions(rawValue: 8)
-
-    init(rawValue: UInt8) { self.rawValue = rawValue }
-
-    init(_ arguments: Arguments) throws(CommandError) {
-        var conditions: ExpiryConditions = []
-        for index in 3..<max(arguments.count, 3) {
-            if arguments.isWord(index, "nx") {
-                conditions.insert(.onlyIfNone)
-            } else if arguments.isWord(index, "xx") {
-                conditions.insert(.onlyIfSome)
-            } else if arguments.isWord(index, "gt") {
-                conditions.insert(.onlyIfLater)
-            } else if arguments.isWord(index, "lt") {
-                conditions.insert(.onlyIfEarlier)
-            } else {
-                // Redis prints it as a C string.
-                let word = arguments[index]
-                throw .built("ERR Unsupported option \(word.slice(0, word.firstIndex(of: 0) ?? word.count).string)")
-            }
-        }
-        if conditions.contains(.onlyIfNone), conditions != .onlyIfNone {
-            throw .fixed("ERR NX and XX, GT or LT options at the same time are not compatible")
-        }
-        if conditions.isSuperset(of: [.onlyIfLater, .onlyIfEarlier]) {
-            throw .fixed("ERR GT and LT options at the same time are not compatible")
-        }
-        self = conditions
-    }
-
-    /// Parses HEXPIRE's single condition; empty for any other word.
-    init(word arguments: Arguments, _ index: Int) {
-        if arguments.isWord(index, "nx") {
-            self = .onlyIfNone
-        } else if arguments.isWord(index, "xx") {
-            self = .onlyIfSome
-        } else if arguments.isWord(index, "gt") {
-            self = .onlyIfLater
-        } else {
-            self = arguments.isWord(index, "lt") ? .onlyIfEarlier : []
-        }
-    }
-
-    /// A missing deadline counts as infinite.
-    func allow(_ deadline: Int64, after present: Int64?) -> Bool {
-        if contains(.onlyIfNone), present != nil { return false }
-        if contains(.onlyIfSome), present == nil { return false }
-        if contains(.onlyIfLater), deadline <= present ?? .max { return false }
-        if contains(.onlyIfEarlier), let present, deadline >= present { return false }
-        return true
-    }
-}
 
 private func expire(_ call: inout Invocation, _ unit: TimeUnit, isRelative: Bool) throws(CommandError) {
     let conditions = try ExpiryConditions(call.arguments)

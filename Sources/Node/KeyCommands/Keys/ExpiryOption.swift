@@ -1,5 +1,6 @@
 /// The expiration option of SET and GETEX.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 

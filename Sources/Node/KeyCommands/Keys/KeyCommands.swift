@@ -1,6 +1,7 @@
 /// Commands that delete, rename and describe keys of any type.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2JSON
 import A2Keyspace
 import A2NodeState
@@ -164,18 +165,6 @@ private func type(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     guard call.looksUp(key), let type = key.type else { return call.reply.simple("none") }
     call.reply.simple(type.name)
-}
-
-extension Invocation {
-    /// Parses a database index. As in Redis, it is checked first as a 32-bit integer and then for range.
-    func database(at index: Int) throws(CommandError) -> Int {
-        let number = try arguments.integer(index)
-        guard let narrow = Int32(exactly: number) else {
-            throw .fixed("ERR value is out of range, value must between -2147483648 and 2147483647")
-        }
-        guard narrow >= 0, narrow < node.configuration.selectableCount else { throw .databaseOutOfRange }
-        return Int(narrow)
-    }
 }
 
 // MARK: Names

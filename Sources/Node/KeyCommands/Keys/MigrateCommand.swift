@@ -2,6 +2,7 @@
 /// It is deleted only if it still has the value that the target has accepted, and is otherwise sent again.
 import A2Base
 import A2CXXHash
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,6 +1,7 @@
 /// DUMP and RESTORE: a value as one opaque string in Redis' format.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2JSON
 import A2Keyspace
 import A2NodeState

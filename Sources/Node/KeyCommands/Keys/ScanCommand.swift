@@ -2,6 +2,7 @@
 /// meanwhile.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Consensus
 import A2Keyspace
 import A2NodeState
@@ -26,85 +27,6 @@ let scanCommands: [Command] = [
         tips: "nondeterministic_output request_policy:special response_policy:special", handler: scanCluster),
 ]
 
-/// A cursor has the partition in its high bits and the position in its low bits. It is below 2^53, so clients that
-/// store numbers as doubles keep it exact. Zero is both the start and the end.
-///
-/// On spread data the lowest bits are those of a `CursorAuthor`.
-struct ScanCursor {
-    private static let positionBits = Partition.positionBits
-
-    let partition: Int
-    let position: UInt64
-
-    init(partition: Int, position: UInt64) {
-        self.partition = partition
-        self.position = position
-    }
-
-    /// Nil if the number is past the last partition.
-    init?(_ number: UInt64) {
-        guard number < UInt64(Slots.partitionCount) << Self.positionBits else { return nil }
-        partition = Int(number >> Self.positionBits)
-        position = number << (64 - Self.positionBits)
-    }
-
-    var number: UInt64 { UInt64(partition) << Self.positionBits | position >> (64 - Self.positionBits) }
-
-    /// Nil for an invalid cursor, and for one that has reached the strong keyspaces.
-    static func partition(ofScan arguments: Arguments) -> Int? {
-        arguments[1].scanCursor.flatMap { ScanCursor($0) }?.partition
-    }
-
-    static func partition(ofClusterScan arguments: Arguments) -> Int? {
-        guard arguments[1] == ByteView("0") else {
-            return arguments[1].string.split(separator: "-").last.flatMap { UInt64($0) }.flatMap { ScanCursor($0) }?
-                .partition
-        }
-        return (try? ScanOptions(arguments, from: 2, of: nil, takesSlot: true)).map {
-            ($0.slot ?? 0) / Slots.perPartition
-        }
-    }
-}
-
-struct ScanOptions {
-    var pattern: [UInt8] = [UInt8(ascii: "*")]
-    var count: Int64 = 10
-    var type: [UInt8]?
-    var showsValues = true
-    var slot: Int?
-
-    /// `scanned` is the collection type, or nil for SCAN.
-    init(_ arguments: Arguments, from first: Int, of scanned: ValueType?, takesSlot: Bool = false) throws(CommandError)
-    {
-        var index = first
-        while index < arguments.count {
-            let isNoValues = arguments.isWord(index, "novalues")
-            if isNoValues || arguments.isWord(index, "noscores") {
-                if isNoValues, scanned != .hash { throw .fixed("ERR NOVALUES option can only be used in HSCAN") }
-                if !isNoValues, scanned != .sortedSet { throw .fixed("ERR NOSCORES option can only be used in ZSCAN") }
-                showsValues = false
-                index += 1
-                continue
-            }
-            guard index + 1 < arguments.count else { throw .syntax }
-            if arguments.isWord(index, "count") {
-                count = try arguments.integer(index + 1)
-                guard count >= 1 else { throw .syntax }
-            } else if arguments.isWord(index, "match") {
-                pattern = try arguments.pattern(index + 1).array
-            } else if scanned == nil, arguments.isWord(index, "type") {
-                type = arguments[index + 1].array
-            } else if takesSlot, arguments.isWord(index, "slot") {
-                guard slot == nil else { throw .fixed("ERR SLOT option can only be specified once") }
-                slot = try arguments.slot(index + 1)
-            } else {
-                throw .syntax
-            }
-            index += 2
-        }
-    }
-}
-
 @Sendable
 private func scan(_ call: inout Invocation) throws(CommandError) {
     guard let number = call.arguments[1].scanCursor else { throw .fixed("ERR invalid cursor") }
@@ -120,7 +42,7 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
         let later = options.pattern.withView {
             map.keyspaces(overlapping: $0.literalPrefix, database: call.session.database)
         }
-        let next = later.first { $0.id.scanTag > inKeyspace?.tag ?? -1 }
+        let next = later.first { $0.id.scanTag > (inKeyspace?.tag ?? -1) }
         walk.nextCursor = next.map { KeyspaceCursor(tag: $0.id.scanTag).number } ?? 0
         if let inKeyspace, let reply = call.session.strong.gathered?.first {
             return call.replyScan(reply, from: inKeyspace, thenAt: walk.nextCursor)
@@ -138,10 +60,6 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    func overlapsStrongKeyspace(_ prefix: ByteView) -> Bool {
-        !node.cluster.keyspaces.map.keyspaces(overlapping: prefix, database: session.database).isEmpty
-    }
-
     /// Passes on a strong keyspace's reply to SCAN, with a cursor that names the keyspace.
     fileprivate func replyScan(_ inner: [UInt8], from start: KeyspaceCursor, thenAt following: UInt64) {
         let lines = inner.split(separator: 10, maxSplits: 3)
@@ -171,7 +89,7 @@ private func scanCluster(_ call: inout Invocation) throws(CommandError) {
     } else {
         let parts = call.arguments[1].string.split(separator: "-")
         guard parts.count == 3, let cursor = UInt64(parts[2]).flatMap({ ScanCursor($0) }),
-            cursor.partition == first ?? cursor.partition
+            cursor.partition == (first ?? cursor.partition)
         else { throw .fixed("ERR Invalid cursor") }
         walk.finishesPartition = parts[0] != process && cursor.position != 0
         walk.begin(at: walk.finishesPartition ? ScanCursor(partition: cursor.partition, position: 0) : cursor)
@@ -195,25 +113,6 @@ private let partitionTags: [String] = {
     }
     return tags
 }()
-
-extension ByteView {
-    /// Parses a cursor as leniently as Redis does: leading zeros, a sign and the empty string are accepted.
-    var scanCursor: UInt64? {
-        let isNegative = count > 1 && self[0] == UInt8(ascii: "-")
-        let digits = isNegative || count > 1 && self[0] == UInt8(ascii: "+") ? dropFirst(1) : self
-        var value: UInt64 = 0
-        for index in 0..<digits.count {
-            let digit = digits[index] &- 48
-            guard digit < 10 else { return nil }
-            let (product, overflow) = value.multipliedReportingOverflow(by: 10)
-            let (sum, carry) = product.addingReportingOverflow(UInt64(digit))
-            if overflow || carry { return nil }
-            value = sum
-        }
-        if SourceCursor(value) != nil { return 0 }
-        return isNegative ? 0 &- value : value
-    }
-}
 
 private final class ScanWalk: Walk {
     /// Set for CLUSTERSCAN, whose cursors begin with it.

@@ -1,6 +1,7 @@
 /// SORT: sorts the elements of a list, set or sorted set, by their own values or by those of other keys.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -2,6 +2,7 @@
 /// atomic outside MULTI.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -309,7 +310,7 @@ private final class FlushWalk: Walk {
         self.databases = databases
         let removesIndexes =
             databases.contains(DerivedIndex.database) && !call.partitions.isSingle && !call.replaysPrimary
-        indexingNode = removesIndexes && !call.node.cluster.indexes.contents.indexes.isEmpty ? call.node : nil
+        indexingNode = removesIndexes && !call.node.indexes.contents.indexes.isEmpty ? call.node : nil
     }
 
     override func visit(_ visit: inout PartitionVisit) {

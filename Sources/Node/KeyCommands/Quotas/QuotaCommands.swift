@@ -1,6 +1,7 @@
 /// Commands that create, read and delete quotas: rate limits and budgets that hold across all regions.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -98,7 +99,7 @@ private func set(_ call: inout Invocation) throws(CommandError) {
     else { throw .quotaBucket }
     let key = call.key(1)
     // An INCR that arrived before the rule has created a counter.
-    guard key.type ?? .quota == .quota || key.bytes(of: key.peek())?.canonicalInteger != nil else { throw .wrongType }
+    guard (key.type ?? .quota) == .quota || key.bytes(of: key.peek())?.canonicalInteger != nil else { throw .wrongType }
     let changeCount = call.quotaChangeCount
     if kind == .budget,
         !key.mayMakeBudget(call.node.quotas, steadyMilliseconds: call.node.process.steadyMilliseconds()),
@@ -170,23 +171,5 @@ extension ReplyWriter {
                 "resting",
                 holding.owner.node == roster.own.node ? quota.spent : quota.spent(by: holding.owner.node, ledger))
         }
-    }
-}
-
-extension InfoReport {
-    var quotas: Fields {
-        let counts = survey.quotas
-        let roster = node.quotas.roster
-        let owners = roster.members.filter { $0.retirement == nil }
-        let hasLease =
-            owners.count == 1 || node.quotas.hasLease(steady: node.process.steadyMilliseconds(), wall: nowMilliseconds)
-        let numbers = [
-            ("keys", counts.keys), ("admitted", counts.admitted), ("denied", counts.denied),
-            ("denied_unsure", counts.deniedUnsure),
-            ("waited", counts.waited), ("questions", counts.questions), ("transfers", counts.transfers),
-            ("written_off", counts.writtenOff),
-            ("owners", owners.count), ("joining", roster.isAdmitted ? 0 : 1), ("isolated", hasLease ? 0 : 1),
-        ]
-        return numbers.map { ("a2_quota_\($0)", "\($1)") }
     }
 }

@@ -2,6 +2,7 @@
 import A2Backlog
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -36,12 +37,6 @@ private enum Verdict {
     case admitted, denied
     /// The command has not replied, and will run again.
     case waits
-}
-
-/// The client waits until `QuotaCoordinator.changeCount` changes or the timeout passes.
-public struct TokenWait: Sendable {
-    public let changeCount: UInt64
-    public let milliseconds: Int64
 }
 
 extension Invocation {
@@ -144,7 +139,7 @@ extension Invocation {
     /// Defines the quota if the key is missing or has a different rule.
     @inline(never)
     fileprivate func makeQuota(_ key: KeyHandle, _ rule: QuotaRule) throws(CommandError) -> QuotaHandle {
-        guard key.type ?? .quota == .quota, key.quotaRule?.kind != .budget else { throw .wrongType }
+        guard (key.type ?? .quota) == .quota, key.quotaRule?.kind != .budget else { throw .wrongType }
         try define(key, rule)
         key.notify(.generic, "quotaset")
         guard let quota = quota(key) else { throw .wrongType }
@@ -180,7 +175,7 @@ private func throttle(_ call: inout Invocation) throws(CommandError) {
     let quota = if let found, found.rule == rule { found } else { try call.makeQuota(key, rule) }
     // The key expires, as in redis-cell. Its deadline is extended in large steps, because each is a write.
     let period = Int64(rule.periodMilliseconds)
-    if found == nil || key.deadlineMilliseconds ?? .max < call.nowMilliseconds + period + 10_000 {
+    if found == nil || (key.deadlineMilliseconds ?? .max) < call.nowMilliseconds + period + 10_000 {
         quota.setDeadline(milliseconds: call.nowMilliseconds + 2 * period + 60_000)
     }
     let verdict = call.take(amount, of: quota)
@@ -221,7 +216,7 @@ private func takeAll(_ call: inout Invocation) throws(CommandError) {
         } else if call.arguments.isWord(index, "wait"), hasValue {
             wait = try call.arguments.integer(index + 1)
             index += 2
-            guard 0...3_600_000 ~= wait ?? 0 else {
+            guard 0...3_600_000 ~= (wait ?? 0) else {
                 throw .fixed("ERR WAIT must be between 0 and 3600000 milliseconds")
             }
         } else {

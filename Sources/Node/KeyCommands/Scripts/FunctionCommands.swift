@@ -1,6 +1,7 @@
 /// FUNCTION: manages libraries, which are replicated to all nodes. FCALL is defined with EVAL.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RDB

@@ -1,6 +1,7 @@
 /// The rows of the Lua scripting commands, and the handlers that only manage script texts. The executor runs scripts.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -172,40 +173,11 @@ extension Invocation {
         try node.scripts.kill(kind)
     }
 
-    /// The caller holds `StoredCode.partition`.
-    func key(_ code: StoredCode) -> KeyHandle { systemKey(named: code.key, database: StoredCode.database) }
-
-    /// The text stored by SCRIPT LOAD on any node.
-    public func loadedScript(_ hash: ScriptHash) -> ByteView? {
-        guard let scripts = key(.scripts).peekCollection() else { return nil }
-        return hash.withDigits { scripts.key.bytes(of: scripts.element($0).peek()) }
-    }
-
     /// This thread's Lua state, for a command that `managesScripts`.
     var lua: ScriptState {
         get throws(CommandError) {
             guard let scriptState else { throw .fixed("ERR Scripts are turned off on this node") }
             return scriptState.takeUnretainedValue()
         }
-    }
-
-    /// Brings the catalog up to date, and returns its generation. The caller holds `StoredCode.partition`.
-    @discardableResult
-    public func readLibraries() -> UInt64 {
-        let generation = node.scripts.generation
-        if node.scripts.libraries.generation != generation { updateCatalog(examined: [], generation: generation) }
-        return generation
-    }
-
-    /// Updates the catalog now, for later commands of the same transaction and for INFO.
-    func noteChangeOfCode(libraries: LibraryCatalog.Selection, examined: [Library] = []) {
-        node.scripts.noteChange(of: libraries)
-        updateCatalog(examined: examined, generation: node.scripts.generation)
-    }
-
-    private func updateCatalog(examined: [Library], generation: UInt64) {
-        node.scripts.libraries.update(
-            from: key(.libraries).peekCollection(), examined: examined,
-            loadedScripts: key(.scripts).peekCollection()?.count ?? 0, generation: generation)
     }
 }

@@ -1,6 +1,7 @@
 /// The commands that create, name and drop search indexes.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -77,7 +78,7 @@ extension Invocation {
     fileprivate func storeAlias(for index: StoredIndex?) throws(CommandError) {
         let alias = arguments[1].array
         try requireAccess(to: index)
-        try requireAccess(to: node.cluster.indexes.contents.index(namedOrAliased: alias))
+        try requireAccess(to: node.indexes.contents.index(namedOrAliased: alias))
         storedIndexes.set(.alias, named: alias, to: index?.name)
         readIndexes()
         reply.ok()
@@ -88,7 +89,7 @@ extension Invocation {
 private func create(_ call: inout Invocation) throws(CommandError) {
     guard call.session.database == DerivedIndex.database else { throw .fixed("Cannot create index on db != 0") }
     let name = call.arguments[1].array
-    let contents = call.node.cluster.indexes.contents
+    let contents = call.node.indexes.contents
     guard contents.index(namedOrAliased: name) == nil else { throw .indexExists }
     guard contents.indexes.count < indexCountMax else {
         throw .built("ERR the cluster has \(indexCountMax) indexes already")
@@ -98,7 +99,7 @@ private func create(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func alter(_ call: inout Invocation) throws(CommandError) {
-    guard let former = call.node.cluster.indexes.index(call.arguments[1], for: call.session) else {
+    guard let former = call.node.indexes.index(call.arguments[1], for: call.session) else {
         throw .fixed("Unknown index name")
     }
     guard call.arguments.isWord(2, "schema"), call.arguments.isWord(3, "add") else {
@@ -109,7 +110,7 @@ private func alter(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func list(_ call: inout Invocation) throws(CommandError) {
-    let all = call.session.database == DerivedIndex.database ? call.node.cluster.indexes.contents.indexes : []
+    let all = call.session.database == DerivedIndex.database ? call.node.indexes.contents.indexes : []
     let visible = all.filter {
         ($0 as? SearchIndex)?.isAllowed(to: call.session, call.command, call.arguments) == true
     }
@@ -118,7 +119,7 @@ private func list(_ call: inout Invocation) throws(CommandError) {
 }
 
 private func setAlias(_ call: inout Invocation, mayExist: Bool) throws(CommandError) {
-    let contents = call.node.cluster.indexes.contents
+    let contents = call.node.indexes.contents
     let alias = call.arguments[1].array
     guard let index = contents.index(named: call.arguments[2].array) else {
         throw .fixed("Unknown index name (or name is an alias itself)")
@@ -134,45 +135,8 @@ private func setAlias(_ call: inout Invocation, mayExist: Bool) throws(CommandEr
 
 @Sendable
 private func deleteAlias(_ call: inout Invocation) throws(CommandError) {
-    guard call.node.cluster.indexes.contents.aliases[call.arguments[1].array] != nil else {
+    guard call.node.indexes.contents.aliases[call.arguments[1].array] != nil else {
         throw .fixed("Alias does not exist")
     }
     try call.storeAlias(for: nil)
-}
-
-/// Every home removes the definition, so that a client finds it gone on the node that it asks next.
-final class DropTask: IndexTask {
-    private let deletesDocuments: Bool
-    /// Those of the present part that are left. Documents that arrive meanwhile stay.
-    private var remainingKeys: [[UInt8]] = []
-    /// Where that part ended when they were listed.
-    private var listedEnd = 0
-
-    init(_ arguments: Arguments, _ index: SearchIndex, _ setting: Setting) throws(CommandError) {
-        deletesDocuments = arguments.count > 2 && arguments.isWord(2, "dd")
-        // Some clients send an empty word in place of DD.
-        guard arguments.count == 2 || arguments.count == 3 && (deletesDocuments || arguments[2].isEmpty) else {
-            throw .syntax
-        }
-        super.init(index, setting)
-    }
-
-    override var passCount: Int { deletesDocuments ? 1 : 0 }
-    override var removesDefinition: Bool { true }
-
-    override func visit(_ slice: PartSlice, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Int {
-        if remainingKeys.isEmpty {
-            remainingKeys = slice.keys
-            listedEnd = slice.end
-        }
-        let count = min(remainingKeys.count, max(visit.bucketsMax / 4, 1))
-        if awaitsColdValues(of: remainingKeys.suffix(count), visit) { return slice.start }
-        for _ in 0..<count {
-            remainingKeys.removeLast().withView { name in
-                let key = visit.key(name, database: DerivedIndex.database)
-                if key.type == index.documentType { key.deleteAmongOthers() }
-            }
-        }
-        return remainingKeys.isEmpty ? listedEnd : slice.start
-    }
 }

@@ -1,5 +1,6 @@
 /// The integer types of BITFIELD: any width, at any bit offset, most significant bit first.
 import A2Base
+import A2Commands
 import A2NodeState
 
 struct BitfieldType {

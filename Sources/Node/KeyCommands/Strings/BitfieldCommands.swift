@@ -5,6 +5,7 @@
 /// concurrent changes to the bytes in between survive. Either way the key is written once.
 import A2Base
 import A2CIntrinsics
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

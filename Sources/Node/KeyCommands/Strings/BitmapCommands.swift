@@ -1,6 +1,7 @@
 /// Bitmap commands: set, get, count, search and combine the bits of strings.
 import A2Base
 import A2CIntrinsics
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,5 +1,6 @@
 /// Bit operations on strings, eight bytes at a time. As in Redis, bit 0 is the highest bit of the first byte.
 import A2Base
+import A2Commands
 
 enum Bits {
     /// Bits past the end are clear.

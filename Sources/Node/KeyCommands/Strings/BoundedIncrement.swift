@@ -1,5 +1,6 @@
 /// INCREX: an increment with bounds and a TTL. It is written as an increment, so that those of other regions add to it.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

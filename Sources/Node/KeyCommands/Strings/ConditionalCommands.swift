@@ -1,6 +1,7 @@
 /// Writes that depend on a key's current value or on its digest: the conditions of SET, and DELEX and DELIFEQ.
 import A2Base
 import A2CXXHash
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,5 +1,6 @@
 /// Counter commands. A counter and a string are the same cell: INCR applies to what SET wrote, and SET replaces it.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,6 +1,7 @@
 /// LCS: the longest common subsequence of two strings, its length, or the positions of its parts.
 import A2Base
 import A2CIntrinsics
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,5 +1,6 @@
 /// Multi-key string commands. All the keys' partitions are locked, so they are atomic for this node's clients.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

@@ -1,5 +1,6 @@
 /// Commands that read, replace or expire a whole string. The range, multi-key and counter commands use the same cell.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -64,33 +65,6 @@ private func get(_ call: inout Invocation) throws(CommandError) {
     let value = key.read()
     if case .wrongType = value, call.replyRemaining(key) { return }
     try call.replyValue(key, value)
-}
-
-extension Invocation {
-    /// Replies with a value as a bulk string.
-    @inline(__always)
-    func replyValue(_ key: KeyHandle, _ value: StringValue) throws(CommandError) {
-        if case .wrongType = value { throw .wrongType }
-        replyValue(value)
-    }
-
-    @inline(always)
-    func replyValue(_ value: StringValue) {
-        if case .bytes(let view) = value { reply.bulk(view) } else { replyInAnyForm(value) }
-    }
-
-    @inline(never)
-    private func replyInAnyForm(_ value: StringValue) {
-        switch value {
-        case .missing, .wrongType: reply.null()
-        case .bytes(let view): reply.bulk(view)
-        case .integer(let number): reply.bulk(number)
-        case .shared(let block):
-            if reply.bulk(shared: block.bytes, count: block.count, token: UInt(bitPattern: block.address)) {
-                block.retain()
-            }
-        }
-    }
 }
 
 extension StringValue {

@@ -1,5 +1,6 @@
 /// Parts of a string: its length, a piece of it, a change inside it or at its end.
 import A2Base
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

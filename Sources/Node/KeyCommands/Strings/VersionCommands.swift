@@ -4,6 +4,7 @@
 /// versions rise across keys and owners, and can serve as fencing tokens.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2NodeState
 import A2RESP

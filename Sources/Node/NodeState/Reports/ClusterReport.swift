@@ -63,7 +63,7 @@ public struct ClusterReport: Sendable {
 
         /// The peer's client address, while it answers.
         public var reachableEntrance: Entrance? {
-            isPresent && outgoing == "up" && silentMilliseconds ?? .max < Self.silentMillisecondsMax ? entrance : nil
+            isPresent && outgoing == "up" && (silentMilliseconds ?? .max) < Self.silentMillisecondsMax ? entrance : nil
         }
 
         /// Both links are up.

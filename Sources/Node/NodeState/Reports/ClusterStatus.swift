@@ -10,7 +10,6 @@ public struct ClusterStatus: ~Copyable, Sendable {
     public let routing = RoutingStatus()
     public let source = SourceStatus()
     public let records = RecordDirectory()
-    public let indexes = IndexDirectory()
     public let holdings = HoldingDirectory()
     /// Client writes wait until this monotonic time; see `WriteThrottle`.
     public let throttledUntilMilliseconds = Atomic<Int64>(0)

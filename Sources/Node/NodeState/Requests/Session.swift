@@ -105,7 +105,7 @@ public struct Session: ~Copyable {
         defer { needsSlowPath = isUnusual || transaction != nil }
         isUnusual =
             !isAuthenticated || replyMode != .on || isMonitor || isNoTouch || isNoEvict
-            || isSubscribed || tracking != nil || strong.openKeyspace != nil || consistency ?? .local != .local
+            || isSubscribed || tracking != nil || strong.openKeyspace != nil || (consistency ?? .local) != .local
             || spread.isBatchOpen || source.isInvolved
     }
 

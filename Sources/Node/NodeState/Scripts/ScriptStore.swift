@@ -59,7 +59,6 @@ public final class ScriptStore: Sendable {
     /// The total of all threads' Lua states.
     public let memoryBytes = Atomic<Int>(0)
     public let long = Guarded<LongScript?>(nil)
-    let parked = ParkedPartitions()
     /// SCRIPT KILL sets it, and the script thread clears it before its next script.
     public let isKilled = Atomic<Bool>(false)
     /// The script of each strong keyspace, once it has run for as long as a loop would allow.
@@ -158,7 +157,7 @@ public final class ScriptStore: Sendable {
     /// Returns whether a script of this kind was running on that strong keyspace, or on any.
     public func killStrong(_ kind: ScriptKind, in keyspace: KeyspaceID? = nil) -> Bool {
         strong.withLock { scripts in
-            let ids = scripts.filter { $0.value.kind == kind && $0.key == keyspace ?? $0.key }.keys
+            let ids = scripts.filter { $0.value.kind == kind && $0.key == (keyspace ?? $0.key) }.keys
             for id in ids { scripts[id]?.isKilled = true }
             return !ids.isEmpty
         }

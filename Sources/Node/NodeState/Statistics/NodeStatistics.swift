@@ -29,7 +29,6 @@ public struct NodeStatistics: ~Copyable, Sendable {
     public let rates = RateMeter()
     public let hotKeys = HotKeys()
     public let history = FigureHistory()
-    let health = HealthMonitor()
     /// The counters of the process at the last CONFIG RESETSTAT.
     public let baseline = Guarded(ProcessReadings())
 

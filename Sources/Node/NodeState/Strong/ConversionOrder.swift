@@ -65,7 +65,7 @@ extension KeyspaceCatalog.Entry {
 
     /// The outcome of the latest order, once a member has recorded it.
     public var outcome: ConversionOutcome? {
-        outcomes.filter { $0.value.isReturned || $0.value.attempt >= order?.attempt ?? 0 }.min { $0.key < $1.key }?
+        outcomes.filter { $0.value.isReturned || $0.value.attempt >= (order?.attempt ?? 0) }.min { $0.key < $1.key }?
             .value
     }
 

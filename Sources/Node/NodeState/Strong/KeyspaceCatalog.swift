@@ -151,7 +151,7 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         case .release:
             var reader = ByteReader(value)
             let order = ConversionOrder(reading: &reader)
-            if order.attempt > entries[index].release?.attempt ?? 0 { entries[index].release = order }
+            if order.attempt > (entries[index].release?.attempt ?? 0) { entries[index].release = order }
         case .outcome: entries[index].outcomes[field[9]] = ConversionOutcome(decoding: value)
         case .dropped:
             entries[index].isDropped = true

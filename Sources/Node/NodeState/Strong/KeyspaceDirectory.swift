@@ -114,7 +114,7 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
     }
 
     public func noteKeyCount(_ keys: Int, of id: KeyspaceID, atIndex index: Int) {
-        heardCounts.withLock { if index >= $0[id]?.index ?? 0 { $0[id] = (index, keys) } }
+        heardCounts.withLock { if index >= ($0[id]?.index ?? 0) { $0[id] = (index, keys) } }
     }
 
     fileprivate func summary(of id: KeyspaceID, _ status: KeyspaceStatus?) -> KeyspaceSummary {

@@ -74,7 +74,8 @@ public final class QueryRun {
     ) throws(SearchError) -> Int {
         let positions = slice.part.positionOfDocument
         let documents =
-            contenders.count > Self.rowsPerSliceMin ? contenders.sorted { positions[$0] < positions[$1] } : contenders
+            contenders.count > Self.rowsPerSliceMin
+            ? contenders.sortedInline { positions[$0] < positions[$1] } : contenders
         let loads = plan.layout.loadsAllFields || !plan.layout.identifiers.isEmpty
         if loads, postpones(Array(documents.prefix(RowBudget.rowsMax))) { return slice.start }
         var budget = RowBudget()
@@ -183,7 +184,7 @@ private final class RowSource {
         let found = sorter.last.map { documents(among: matches, before: $0, by: key, isDecisive) } ?? matches.numbers
         guard isDecisive, found.count > sorter.countMax, sorter.countMax <= countMax else { return found }
         let part = matcher.part
-        let ordered = found.map { (document: $0, value: indexedValue(origin, of: $0)) }.sorted { left, right in
+        let ordered = found.map { (document: $0, value: indexedValue(origin, of: $0)) }.sortedInline { left, right in
             let order = key.compare(left.value, right.value)
             if order != 0 { return order < 0 }
             return part.withKey(of: left.document) { own in part.withKey(of: right.document) { own < $0 } }

@@ -82,7 +82,7 @@ final class Matcher {
             return positions
         }
         return candidates.filter { document in
-            proximity.admits(positionsByNode.compactMap { $0[document]?.sorted() })
+            proximity.admits(positionsByNode.compactMap { $0[document]?.sortedInline(by: <) })
         }
     }
 
@@ -118,7 +118,7 @@ extension Proximity {
                 end = max(end, lists[list][cursors[list]])
                 if lists[list][cursors[list]] < lists[lowest][cursors[lowest]] { lowest = list }
             }
-            if end - lists[lowest][cursors[lowest]] - (lists.count - 1) <= slop ?? .max { return true }
+            if end - lists[lowest][cursors[lowest]] - (lists.count - 1) <= (slop ?? .max) { return true }
             cursors[lowest] += 1
             if cursors[lowest] == lists[lowest].count { return false }
         }

@@ -277,8 +277,8 @@ struct QueryBuilder {
             }
             query.vectors[vector].distanceName = name
             return
-        case "EF_RUNTIME" where hasGraph && isNearest, "BATCH_SIZE" where isNearest: isValid = value.integer ?? 0 > 0
-        case "EPSILON" where hasGraph && !isNearest: isValid = value.number ?? 0 > 0
+        case "EF_RUNTIME" where hasGraph && isNearest, "BATCH_SIZE" where isNearest: isValid = (value.integer ?? 0) > 0
+        case "EPSILON" where hasGraph && !isNearest: isValid = (value.number ?? 0) > 0
         case "HYBRID_POLICY" where isNearest: isValid = ["BATCHES", "ADHOC_BF"].contains(value.keyword)
         default: throw SearchError("Error parsing vector similarity parameters: Invalid option")
         }

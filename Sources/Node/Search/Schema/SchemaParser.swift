@@ -133,7 +133,7 @@ extension VectorFormat {
                 if metric == nil { throw .badArgument(label, "Unknown argument") }
             case "DIM":
                 dimensions = try options.integer(for: label)
-                guard 1...Self.dimensionsMax ~= dimensions ?? 0 else {
+                guard 1...Self.dimensionsMax ~= (dimensions ?? 0) else {
                     throw .badArgument(label, "Value is outside acceptable bounds")
                 }
             case "M" where graph != nil: graph?.edgeCount = try options.integer(for: label)

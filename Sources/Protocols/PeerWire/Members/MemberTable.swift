@@ -86,7 +86,7 @@ public struct MemberTable: Equatable, Sendable {
     /// The rows whose replica has departed since a version of this table.
     public func departed(since seen: UInt64) -> [MemberEntry] {
         if seen >= version { return [] }
-        return names.flatMap { name in name.rows.filter { $0.goneAt ?? 0 > seen }.map(\.entry) }
+        return names.flatMap { name in name.rows.filter { ($0.goneAt ?? 0) > seen }.map(\.entry) }
     }
 
     /// Whether the table lacks this process but has changes since the version for another live one with its node id.

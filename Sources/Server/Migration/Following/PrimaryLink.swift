@@ -185,7 +185,7 @@ final class PrimaryLink {
 
     private func receive() {
         if client.isKilled, failure == nil { failure = .link("CLIENT KILL has closed the link to \(endpoint)") }
-        guard failure == nil, overflow?.count ?? 0 < Self.overflowBytesMax else { return }
+        guard failure == nil, (overflow?.count ?? 0) < Self.overflowBytesMax else { return }
         do {
             if connection.wantsWrite { try connection.flush() }
             for _ in 0..<256 {

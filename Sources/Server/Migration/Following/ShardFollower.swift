@@ -236,7 +236,7 @@ final class ShardFollower {
         if !run.order.databases.isWhole, let outcome = applyInPart(command, arguments, database: database) {
             return outcome.error
         }
-        if command.pointee.hasKeys, target ?? 0 >= run.host.node.configuration.selectableCount {
+        if command.pointee.hasKeys, (target ?? 0) >= run.host.node.configuration.selectableCount {
             return "a2 does not have database \(database)"
         }
         if writer.isPartOfCluster {

@@ -163,7 +163,7 @@ final class KeyEncoder {
     /// False if the key has to be sent whole, which replaces anything that this has sent.
     private func sendElements(_ names: [[UInt8]], _ key: WaitedKey, _ handle: KeyHandle) -> Bool {
         guard let outline = outlines[key],
-            outline.deadline ?? .max > handle.nowMilliseconds + expiryMarginMilliseconds,
+            (outline.deadline ?? .max) > handle.nowMilliseconds + expiryMarginMilliseconds,
             let collection = handle.peekCollection(),
             collection.type == outline.type, !collection.isContested
         else { return false }

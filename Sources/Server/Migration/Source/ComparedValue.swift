@@ -15,7 +15,7 @@ public struct ComparedValue: Equatable {
 
     /// Nil if the key has expired.
     public init?(_ key: VisibleKey, at now: Int64, isShown: Bool) {
-        guard key.deadline ?? .max > now else { return nil }
+        guard (key.deadline ?? .max) > now else { return nil }
         var (type, parts): (ValueType, [[UInt8]])
         switch key.value {
         case .string(let bytes):
@@ -43,7 +43,7 @@ public struct ComparedValue: Equatable {
             elements = elements.map { [$0[0], Array("\(($0[1].withView { Double(text: $0) } ?? 0) + 0)".utf8)] }
         }
         if type == .hash {
-            elements = elements.filter { key.fieldDeadlines[$0[0]] ?? .max > now }
+            elements = elements.filter { (key.fieldDeadlines[$0[0]] ?? .max) > now }
             elements = elements.map { $0 + (key.fieldDeadlines[$0[0]].map { [Array("until \($0)".utf8)] } ?? []) }
         }
         if elements.isEmpty { return nil }

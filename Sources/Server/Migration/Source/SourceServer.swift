@@ -81,7 +81,7 @@ public struct SourceServer {
         try !connection.call("CONFIG", "SET", name, "\(value)").isError
     }
 
-    public func isClosed() throws(ClientError) -> Bool { try setting(Self.demand) ?? 0 >= Self.closedMin }
+    public func isClosed() throws(ClientError) -> Bool { try (setting(Self.demand) ?? 0) >= Self.closedMin }
 
     /// False if the server refuses CONFIG.
     func close() throws(ClientError) -> Bool {

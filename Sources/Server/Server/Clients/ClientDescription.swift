@@ -17,7 +17,7 @@ extension ClientConnection {
     private func meets(_ condition: ClientFilter.Condition, _ now: Int64) -> Bool {
         switch condition {
         case .ids(let ids): return ids.contains(session.pointee.id)
-        case .type(let type): return type == replicationType ?? (session.pointee.isSubscribed ? .pubsub : .normal)
+        case .type(let type): return type == (replicationType ?? (session.pointee.isSubscribed ? .pubsub : .normal))
         case .address(let text): return text.elementsEqual(address.utf8)
         case .localAddress(let text): return text.elementsEqual(localAddress.utf8)
         case .host(let text): return text == session.pointee.host.filter { !"[]".utf8.contains($0) }

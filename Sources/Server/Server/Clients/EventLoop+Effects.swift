@@ -34,7 +34,7 @@ extension EventLoop {
         }
         var route = route(command, arguments, connection)
         if hasTier, case .run = route, awaitsColdValues(of: command, arguments, connection) { return false }
-        if session.pointee.consistency ?? limits.consistency != .local {
+        if (session.pointee.consistency ?? limits.consistency) != .local {
             guard let decided = executeWithQuorum(route, command: command, arguments: arguments, connection: connection)
             else { return false }
             route = decided

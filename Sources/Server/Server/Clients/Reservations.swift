@@ -28,7 +28,7 @@ struct Reservations {
         if isEmpty { return }
         loop.reserved = partitions
         loop.copiedKeys = copiedKeys
-        loop.isScriptOverdue = scriptSinceMilliseconds ?? .max <= overdueSinceMilliseconds
+        loop.isScriptOverdue = (scriptSinceMilliseconds ?? .max) <= overdueSinceMilliseconds
     }
 
     /// Nil when the holder is done.

@@ -22,7 +22,7 @@ struct DiskAlarm {
     /// space has halved, and ends only well above its threshold, so that snapshots do not make it flap.
     mutating func note(freeBytes: Int, totalBytes: Int, neededBytes: Int) -> Change? {
         let threshold = max(min(totalBytes / 10, Self.reserveBytesMax), neededBytes)
-        if freeBytes < warnedAtBytes.map({ $0 / 2 }) ?? threshold {
+        if freeBytes < (warnedAtBytes.map({ $0 / 2 }) ?? threshold) {
             warnedAtBytes = freeBytes
             return .fell
         }

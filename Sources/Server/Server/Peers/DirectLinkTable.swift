@@ -272,7 +272,7 @@ final class DirectLinkTable {
         if let link = links[Int(node)].first { queue(message, on: link.end) }
     }
 
-    func isCongested(_ end: LinkEnd) -> Bool { self[end]?.sender.waitingCount ?? 0 > Self.congestedMessageCount }
+    func isCongested(_ end: LinkEnd) -> Bool { (self[end]?.sender.waitingCount ?? 0) > Self.congestedMessageCount }
 
     func send() {
         active.removeAll { link in

@@ -1,5 +1,6 @@
 /// Handles requests from operators and the service manager: reloading and rewriting the settings, reopening the log
 /// file, and liveness and shutdown notifications. Used only by the main thread.
+import A2AdminCommands
 import A2Base
 import A2Commands
 import A2NodeState

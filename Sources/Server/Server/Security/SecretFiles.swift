@@ -22,7 +22,7 @@ struct RotationState {
         formerSecret = json["former"]?.string
     }
 
-    var isOverlapping: Bool { SystemClock.wallMilliseconds < overlapEndUnixMilliseconds ?? 0 }
+    var isOverlapping: Bool { SystemClock.wallMilliseconds < (overlapEndUnixMilliseconds ?? 0) }
 
     var mustEndOverlap: Bool { overlapEndUnixMilliseconds != nil && !isOverlapping }
 

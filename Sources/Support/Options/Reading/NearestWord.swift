@@ -7,7 +7,7 @@ public func nearestWord(to word: String, among words: [String]) -> String? {
     var best: (word: String, distance: Int)?
     for candidate in words {
         let distance = editDistance(word, Array(candidate.utf8))
-        if distance <= bound, distance < best?.distance ?? .max { best = (candidate, distance) }
+        if distance <= bound, distance < (best?.distance ?? .max) { best = (candidate, distance) }
     }
     return best?.word
 }

@@ -23,20 +23,6 @@ public struct ParsedArguments: Sendable {
     public private(set) var operands: [String] = []
     private var given: [(name: String, value: String)] = []
 
-    /// From the arguments after the program's name. No arguments at all read as `help`.
-    public init(_ arguments: [String]) throws(UsageError) {
-        let subcommand: Subcommand
-        switch arguments.first {
-        case nil, "-h", "--help": subcommand = Self.subcommand("help")
-        case "-V", "--version": subcommand = Self.subcommand("version")
-        case "start": subcommand = Self.subcommand("serve")  // As Atlas calls it.
-        case let name?:
-            guard let known = Subcommand.named(name) else { throw Self.unknown(name) }
-            subcommand = known
-        }
-        try self.init(subcommand, Array(arguments.dropFirst()))
-    }
-
     /// From the arguments after the subcommand's name.
     public init(_ subcommand: Subcommand, _ words: [String]) throws(UsageError) {
         self.subcommand = subcommand
@@ -69,24 +55,7 @@ public struct ParsedArguments: Sendable {
 
     private var tryHelp: String { "\nTry 'a2 help \(invoked.path)'." }
 
-    private static func subcommand(_ name: String) -> Subcommand {
-        guard let found = Subcommand.named(name) else { preconditionFailure("no subcommand \(name)") }
-        return found
-    }
-
-    // MARK: Subcommand and verb
-
-    private static func unknown(_ name: String) -> UsageError {
-        let isFlag = name.hasPrefix("-")
-        // A verb without its subcommand.
-        if let owner = Subcommand.visible.first(where: { $0.visibleVerbs.contains { $0.name == name } }) {
-            return UsageError(
-                "unknown subcommand '\(name)'; did you mean '\(owner.name) \(name)'?\nTry 'a2 help \(owner.name)'.")
-        }
-        let known = isFlag ? ["--help", "--version"] : Subcommand.visible.map(\.name)
-        return UsageError(
-            "unknown \(isFlag ? "flag" : "subcommand") '\(name)'" + didYouMean(name, known) + "\nTry 'a2 help'.")
-    }
+    // MARK: Verbs
 
     public static func didYouMean(_ word: String, _ known: [String], prefix: String = "") -> String {
         nearestWord(to: word, among: known).map { "; did you mean '\(prefix)\($0)'?" } ?? ""

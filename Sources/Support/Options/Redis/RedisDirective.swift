@@ -108,7 +108,7 @@ public struct RedisSettings: Sendable, Equatable {
             guard stored == "yes" || stored == "no" else { throw ValueError("argument must be 'yes' or 'no'") }
         } else if name == "save" {
             let words = splitWords(value)
-            guard words.count % 2 == 0, words.allSatisfy({ integer($0) ?? -1 >= 0 }) else {
+            guard words.count % 2 == 0, words.allSatisfy({ (integer($0) ?? -1) >= 0 }) else {
                 throw ValueError("Invalid save parameters")
             }
         }

@@ -2,9 +2,9 @@
 /// manual.
 ///
 /// To add a tool, in one commit:
-/// - Define a `Subcommand` with flags, examples and `manual` in a file of its own, such as BenchCommandLine.swift.
-///   `isHidden: true` hides an unfinished subcommand or verb.
-/// - Add `case "bench": return BenchMain.run(arguments)` to Sources/a2/main.swift, and remove `isHidden`.
+/// - Define a `Subcommand` with flags, examples and `manual` in a file beside the tool, and list it in
+///   `Subcommand.all`. `isHidden: true` hides an unfinished subcommand or verb.
+/// - Add a case for its name to Sources/a2/main.swift, and remove `isHidden`.
 /// - Run `A2_REWRITE=1 swift test --filter CommandLine` to write completions and pages.
 ///
 /// The tool reads `arguments.verb?.name`, `arguments.operands`, `arguments.has("json")`, `arguments.value("uri")`,
@@ -50,7 +50,7 @@ public struct CommandFlag: Sendable {
         (letter.map { "-\($0), " } ?? "") + "--" + name + (value.map { " " + $0 } ?? "")
     }
 
-    func withoutValue(advise text: String) -> CommandFlag {
+    public func withoutValue(advise text: String) -> CommandFlag {
         var flag = self
         flag.adviceWithoutValue = text
         return flag
@@ -136,25 +136,6 @@ public struct Subcommand: Sendable {
         self.examples = examples
         self.manual = manual
     }
-
-    public static let all: [Subcommand] = [
-        demo, serve, cluster, console, top, bench, backup, snapshot, migrate, inspect, report, certificates, generate,
-        Subcommand(
-            "completions", "Print completions for a shell.", operands: "bash|zsh|fish", operandsMin: 1, operandsMax: 1,
-            operandWords: ["bash", "zsh", "fish"],
-            description: "Prints the completion script for the given shell.",
-            examples: [("a2 completions bash > /usr/share/bash-completion/completions/a2", "install for bash")]),
-        Subcommand("version", "Print the version.", examples: [("a2 version", "print the version")]),
-        Subcommand(
-            "help", "Show help for a subcommand, or a guide.", operands: "[SUBCOMMAND [VERB] | GUIDE]", operandsMax: 2,
-            examples: [("a2 help serve", "list all options of serve"), ("a2 help guides", "list the guides")]),
-        Subcommand(
-            "man", "Print a generated manual page.", operands: "PAGE", operandsMin: 1, operandsMax: 1, isHidden: true),
-    ]
-
-    public static var visible: [Subcommand] { all.filter { !$0.isHidden } }
-
-    public static func named(_ name: String) -> Subcommand? { all.first { $0.name == name } }
 
     public func verb(named name: String) -> Subcommand? { verbs.first { $0.name == name } }
 

@@ -67,7 +67,7 @@ enum ConfigVerb {
         for option in named.isEmpty ? usual : named {
             let values = answers.compactMap { name, status in status.map { (name: name, value: $0.option(option)) } }
             let wanted = stored.setting(option).map { (try? option.row.parse($0).text) ?? $0 }
-            if onlyDifferences, values.allSatisfy({ $0.value == wanted ?? values[0].value }) { continue }
+            if onlyDifferences, values.allSatisfy({ $0.value == (wanted ?? values[0].value) }) { continue }
             for (value, nodes) in Dictionary(grouping: values, by: \.value).sorted(by: { $0.key < $1.key }) {
                 rows.append([
                     option.name, stored.setting(option) ?? "-", value, nodes.map(\.name).joined(separator: ", "),

@@ -49,7 +49,7 @@ struct MigrationTarget {
 
     var hasSubscribers: Bool {
         survey.members.contains { member in
-            ["pubsub_channels", "pubsub_patterns"].contains { member.info?.integer($0) ?? 0 > 0 }
+            ["pubsub_channels", "pubsub_patterns"].contains { (member.info?.integer($0) ?? 0) > 0 }
         }
     }
 

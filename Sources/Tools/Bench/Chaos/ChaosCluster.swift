@@ -211,7 +211,7 @@ final class ChaosCluster {
     /// Anti-entropy repairs a divergence, which would hide it. A node counts them only until its process ends.
     func checkCounters(of member: Member) throws(BenchFailure) {
         let info = try readInfo(of: member)
-        for name in ["a2_keys_diverged", "a2_forks"] where info.integer(name) ?? 0 > 0 {
+        for name in ["a2_keys_diverged", "a2_forks"] where (info.integer(name) ?? 0) > 0 {
             board.noteViolation("divergence: node \(member.id) reports \(name):\(info[name] ?? "")")
         }
     }

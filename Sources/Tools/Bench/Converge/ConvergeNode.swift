@@ -81,7 +81,7 @@ struct ConvergeConnections {
         for connection in all {
             guard let digests = try connection.call("A2.DIGEST", "PARTITIONS").elements else { return false }
             for case (let partition, let digest?) in digests.map(\.text).enumerated() {
-                if first.updateValue(digest, forKey: partition) ?? digest != digest { return false }
+                if (first.updateValue(digest, forKey: partition) ?? digest) != digest { return false }
             }
         }
         return true

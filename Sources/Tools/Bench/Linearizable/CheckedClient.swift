@@ -173,7 +173,7 @@ final class CheckedClient {
         case .transfer, .push: return reply.elements?.last.flatMap(Self.numbers)
         case .write: return []
         case .compareAndSwap(_, let new) where isVersioned && new != 0:
-            guard let version = reply.integer, version > seen?.version ?? 0 else { return nil }
+            guard let version = reply.integer, version > (seen?.version ?? 0) else { return nil }
             note(value: new, version: version, of: object)
             return [1]
         case .compareAndSwap: return reply.isNull ? [0] : reply.text == "OK" ? [1] : reply.integer.map { [$0] }

@@ -10,7 +10,7 @@ enum ClusterKey {
     /// The requests for a key's type, deadline and metadata, in this order.
     static func firstRequests(_ key: [UInt8], of node: NodeReading) -> [[[UInt8]]] {
         // TYPE is a placeholder for unsupported commands.
-        ["TYPE", node.majorVersion ?? 7 >= 7 ? "PEXPIRETIME" : "TYPE", node.isAnswering ? "A2.META" : "TYPE"].map {
+        ["TYPE", (node.majorVersion ?? 7) >= 7 ? "PEXPIRETIME" : "TYPE", node.isAnswering ? "A2.META" : "TYPE"].map {
             request($0, key)
         }
     }
@@ -91,7 +91,7 @@ enum ClusterKey {
         let isComparable = settled.count <= 1
         // The elements of a collection have replicated stamps. The collection's own shows when this node last changed
         // or loaded it.
-        let isReplicated = replies.allSatisfy { $0?["type"]?.text ?? "string" == "string" }
+        let isReplicated = replies.allSatisfy { ($0?["type"]?.text ?? "string") == "string" }
         var rows = [
             row("type") { reply in reply.isNull ? SideCell("absent", .null) : reply["type"]?.text.map { SideCell($0) }
             },

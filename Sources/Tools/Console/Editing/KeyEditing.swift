@@ -46,11 +46,11 @@ struct KeyEditing {
             throw EditFailure("a \(ViewText.plain(type)) cannot be edited")
         }
         if form != .string, let words = ClusterKey.sizeRequest(type: type, key),
-            try session.askOwner(words).integer ?? 0 > Self.elementsMax
+            try (session.askOwner(words).integer ?? 0) > Self.elementsMax
         {
             throw EditFailure("a \(type) of more than \(Self.elementsMax) elements cannot be edited")
         }
-        if try session.ask(request("MEMORY USAGE", key)).integer ?? 0 > Self.bytesMax {
+        if try (session.ask(request("MEMORY USAGE", key)).integer ?? 0) > Self.bytesMax {
             throw EditFailure("a key of more than \(ViewNumber.bytes(Self.bytesMax)) cannot be edited")
         }
         base = EditableValue(form, reply: try session.askOwner(form.readRequest(key)))
@@ -131,7 +131,7 @@ struct KeyEditing {
                 let fields = stride(from: 2, to: change.count, by: 2).map { change[$0] }
                 let times = try session.ask(
                     request("HPEXPIRETIME", key) + request("FIELDS \(fields.count)") + fields, on: connection)
-                for (field, time) in zip(fields, times.elements ?? []) where time.integer ?? 0 > 0 {
+                for (field, time) in zip(fields, times.elements ?? []) where (time.integer ?? 0) > 0 {
                     commands.append(request("HPEXPIREAT", key) + request("\(time.integer ?? 0) FIELDS 1", field))
                 }
             }

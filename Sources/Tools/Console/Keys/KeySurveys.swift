@@ -76,7 +76,7 @@ final class KeyListSurvey: Survey {
             let life = replies[index * 3 + 2]
             found[key] = Facts(
                 type: type, bytes: replies[index * 3 + 1].amount,
-                deadlineMilliseconds: life.number ?? -1 < 0 ? nil : SystemClock.monotonicMilliseconds + life.amount)
+                deadlineMilliseconds: (life.number ?? -1) < 0 ? nil : SystemClock.monotonicMilliseconds + life.amount)
         }
         walk.keys.removeFirst(walk.askedCount)
         if walk.askedCount == 0 {
@@ -135,7 +135,7 @@ private struct NodeCopy {
         type != "string" && memoryBytes / max((size ?? 0) / Self.elementsMax, 1) > 8 << 20
     }
 
-    var isWhole: Bool { !hasHugeElements && size ?? 0 <= (type == "string" ? Self.bytesMax : Self.elementsMax) }
+    var isWhole: Bool { !hasHugeElements && (size ?? 0) <= (type == "string" ? Self.bytesMax : Self.elementsMax) }
     /// A part of a hash or a set is a different one on each node.
     var isSample: Bool { !isWhole && (type == "hash" || type == "set") }
 

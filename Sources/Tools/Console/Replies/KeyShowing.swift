@@ -55,7 +55,7 @@ struct KeyShowing {
         case "string": return try session.askOwner(request("GET", key))
         case "quota": return try session.askOwner(request("QUOTAGET", key))
         case "stream": return try session.askOwner(request("XREVRANGE", key) + request("+ - COUNT \(limit)"))
-        case "hash" where size ?? 0 > limit, "set" where size ?? 0 > limit:
+        case "hash" where (size ?? 0) > limit, "set" where (size ?? 0) > limit:
             let words = request(type == "set" ? "SSCAN" : "HSCAN", key) + request("0 COUNT \(limit)")
             let found = try session.askOwner(words).elements?.last?.elements ?? []
             return .array(Array(found.prefix(type == "set" ? limit : limit * 2)))
@@ -107,7 +107,7 @@ struct KeyShowing {
             "schema_version": .integer(JSONValue.viewSchemaVersion), "view": text("show"), "key": .bulk(key),
             "type": text(type),
             "size": number(size), "memory_bytes": number(memoryBytes), "ttl_ms": number(millisecondsToLive),
-            "whole": .boolean(!value.isNull && shownCount >= size ?? 0), "value": value, "groups": .array(groups),
+            "whole": .boolean(!value.isNull && shownCount >= (size ?? 0)), "value": value, "groups": .array(groups),
         ]
         return .map(members.map { ReplyPair(key: text($0.key), value: $0.value) })
     }

@@ -10,7 +10,7 @@ enum CommandWatch {
         let texts = words.prefix(2).map { String(decoding: $0, as: UTF8.self) }
         let rounds = texts.last.flatMap { Int($0) }
         let command = Array(words.dropFirst(rounds == nil ? 1 : 2))
-        guard !command.isEmpty, rounds ?? 1 > 0, let interval = parseDuration(texts[0]),
+        guard !command.isEmpty, (rounds ?? 1) > 0, let interval = parseDuration(texts[0]),
             .milliseconds(10) ... .seconds(3600) ~= interval
         else { return session.fail(usageOf: "watch") }
         guard session.prompt.isPlain, rounds != nil || !session.output.isCapturing else {

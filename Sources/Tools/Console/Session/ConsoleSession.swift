@@ -162,7 +162,7 @@ final class ConsoleSession {
     /// Requests the metadata for hints and completion in the background.
     private func learnCommands(_ connection: Connection) {
         catalog = .builtIn
-        if server?.majorVersion ?? 7 >= 7 {
+        if (server?.majorVersion ?? 7) >= 7 {
             connection.append(request("COMMAND DOCS"))
             background.append { session, reply in session.catalog.readDocs(reply) }
         }

@@ -111,7 +111,7 @@ final class ConflictSurvey: Survey {
     private func example(of rows: [Row], _ reading: ClusterReading) -> [String] {
         guard
             let row = rows.max(by: {
-                $0.samples.first?.amount("time-ms") ?? 0 < $1.samples.first?.amount("time-ms") ?? 0
+                ($0.samples.first?.amount("time-ms") ?? 0) < ($1.samples.first?.amount("time-ms") ?? 0)
             }),
             let sample = row.samples.first
         else { return [] }

@@ -29,7 +29,7 @@ final class VersionSurvey: Survey {
                 let latest = own.values.map { $0[replica] }.max() ?? .zero
                 let held = node.partitions
                 let behind = union.count {
-                    held.contains(Int($0.key & 255)) && $0.value[replica] > own[$0.key]?[replica] ?? .zero
+                    held.contains(Int($0.key & 255)) && $0.value[replica] > (own[$0.key]?[replica] ?? .zero)
                 }
                 let time =
                     latest.isZero

@@ -17,7 +17,7 @@ struct LatencyHistogram: Equatable {
 
     func subtracting(_ former: LatencyHistogram) -> LatencyHistogram {
         var result = LatencyHistogram()
-        for (bound, count) in counts where count > former.counts[bound] ?? 0 {
+        for (bound, count) in counts where count > (former.counts[bound] ?? 0) {
             result.counts[bound] = count - (former.counts[bound] ?? 0)
         }
         return result

@@ -143,8 +143,8 @@ extension ViewTop {
         let links = reading.directions.map { (ends: $0, link: reading.link(reader: $0.reader, writer: $0.writer)) }
         let names = reading.nodes.map { ViewText.width($0.label) }.max() ?? 0
         // Links that are well keep their order, or the rows would jump with every refresh.
-        let troubled = links.filter { $0.link.state != .up || $0.link.lagMilliseconds ?? 0 >= 1000 }
-        let well = links.filter { $0.link.state == .up && $0.link.lagMilliseconds ?? 0 < 1000 }
+        let troubled = links.filter { $0.link.state != .up || ($0.link.lagMilliseconds ?? 0) >= 1000 }
+        let well = links.filter { $0.link.state == .up && ($0.link.lagMilliseconds ?? 0) < 1000 }
         for ((reader, writer), link) in troubled.sorted(by: { ViewLag.isWorse($0.link, $1.link) }) + well {
             let cells = lagCells(
                 reader: reader, writer: writer, link, columns: min(style.width - 2 * names - 52, 60), style)

@@ -112,7 +112,7 @@ struct ViewSides: ClusterView {
         let waited =
             waitedMilliseconds > 0
             ? " after \(ViewNumber.duration(milliseconds: waitedMilliseconds))" : ""
-        if !differs, agreement ?? .equal == .equal {
+        if !differs, (agreement ?? .equal) == .equal {
             return answering.count > 1
                 ? ViewLine("equal on \(answering.count) nodes", .good) : ViewLine("nothing to compare with", .dim)
         }

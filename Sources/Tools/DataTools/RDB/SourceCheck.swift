@@ -48,7 +48,7 @@ public struct SourceCheck {
                     obstacles.append("database \(database) has keys, but a2 ends at 15")
                 }
             }
-            if info.integer("number_of_cached_scripts") ?? 0 > 0 {
+            if (info.integer("number_of_cached_scripts") ?? 0) > 0 {
                 note("cached scripts are not copied: clients must load them again after NOSCRIPT")
             }
             try checkServer(fetcher.connection)

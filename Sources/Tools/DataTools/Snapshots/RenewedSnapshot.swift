@@ -83,7 +83,8 @@ struct RenewedSnapshot: SnapshotSource {
     ) -> StateEntry? {
         switch entry {
         case .plain(var plain):
-            guard plain.deadline ?? .max > now, plain.stamp.unixMilliseconds >= horizons.horizon(of: plain.place) else {
+            guard (plain.deadline ?? .max) > now, plain.stamp.unixMilliseconds >= horizons.horizon(of: plain.place)
+            else {
                 return nil
             }
             plain.stamp = stamp

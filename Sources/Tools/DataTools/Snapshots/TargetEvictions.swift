@@ -16,7 +16,7 @@ struct TargetEvictions {
     func evictingMembers() throws -> [String] {
         try session.members.filter { member in
             let info = try info(of: member)
-            return info.isAboutToEvict || info.integer("evicted_keys") ?? 0 > countsAtStart[member.id] ?? .max
+            return info.isAboutToEvict || (info.integer("evicted_keys") ?? 0) > (countsAtStart[member.id] ?? .max)
         }.map(\.name)
     }
 
@@ -32,6 +32,6 @@ extension InfoText {
         guard self["maxmemory_policy"] != "noeviction", let limit = integer("maxmemory"), limit > 0 else {
             return false
         }
-        return integer("used_memory") ?? 0 > limit
+        return (integer("used_memory") ?? 0) > limit
     }
 }

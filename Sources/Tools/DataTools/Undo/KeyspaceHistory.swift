@@ -64,7 +64,7 @@ struct KeyspaceHistory {
         for _ in 1..<attemptsMax where mayChange {
             if let folder = try? read() {
                 wanted = wanted ?? folder.lastIndex
-                if folder.commit >= wanted ?? 0 { return folder }
+                if folder.commit >= (wanted ?? 0) { return folder }
             }
             MachineFacts.pause(milliseconds: pauseMilliseconds)
         }

@@ -247,7 +247,7 @@ private struct Flush {
     }
 
     private mutating func add(_ part: Part) {
-        if part.header.partition > last?.header.partition ?? -1 { last = part }
+        if part.header.partition > (last?.header.partition ?? -1) { last = part }
         unixMilliseconds = min(unixMilliseconds, part.unixMilliseconds)
         frames[part.header.partition] = part.header.stamp
         databases.formUnion(part.databases)

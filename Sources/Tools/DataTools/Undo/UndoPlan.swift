@@ -175,7 +175,7 @@ extension VisibleKey {
     fileprivate func living(at now: Int64) -> VisibleKey? {
         if let deadline, deadline <= now { return nil }
         guard !fieldDeadlines.isEmpty, case .collection(let type, let parts) = value else { return self }
-        let left = stride(from: 0, to: parts.count, by: 2).filter { fieldDeadlines[parts[$0]] ?? .max > now }
+        let left = stride(from: 0, to: parts.count, by: 2).filter { (fieldDeadlines[parts[$0]] ?? .max) > now }
         var key = self
         key.value = .collection(type, left.flatMap { parts[$0...$0 + 1] })
         key.fieldDeadlines = fieldDeadlines.filter { $0.value > now }

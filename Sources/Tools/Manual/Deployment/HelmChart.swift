@@ -1,5 +1,6 @@
 /// The output of `a2 generate helm`. The values file and its schema follow from one table.
 import A2Base
+import A2Kubernetes
 import A2Options
 
 public enum HelmChart {
@@ -117,25 +118,6 @@ public enum HelmChart {
         return value.standard
     }
 
-    /// Checks what the schema cannot, and defines `$tierBytes`. A size with an unknown unit counts as 0.
-    private static let preamble = """
-        {{- if gt (add .Values.firstNodeID .Values.size) 256 }}{{ fail "node ids end at 255" }}{{ end }}
-        {{- if and .Values.backups.to (not .Values.backups.publicKey) (not .Values.backups.unencrypted) }}
-        {{- fail "backups.to needs backups.publicKey, which a2 backup key prints, or backups.unencrypted=true" }}
-        {{- end }}
-        {{- define "a2.bytes" }}
-        {{- $units := dict "" 1 "b" 1 "k" 1e3 "m" 1e6 "g" 1e9 "t" 1e12 }}
-        {{- $units = merge $units (dict "kb" 1024 "mb" 1048576 "gb" 1073741824 "tb" 1099511627776) }}
-        {{- $number := regexFind "^[0-9.]*" . }}
-        {{- trimPrefix $number . | lower | replace "i" "b" | get $units | mulf $number | int64 }}
-        {{- end }}
-        {{- $tierBytes := include "a2.bytes" (.Values.storage.tierSize | default "") | int64 }}
-        {{- $volumeBytes := include "a2.bytes" .Values.storage.size | int64 }}
-        {{- if and $volumeBytes (gt (mul 4 $tierBytes) $volumeBytes) }}
-        {{- fail "storage.size must be at least four times storage.tierSize; see a2 help tier" }}
-        {{- end }}
-        """
-
     public static var files: [(path: String, text: String)] {
         let chart = """
             apiVersion: v2
@@ -146,9 +128,10 @@ public enum HelmChart {
             kubeVersion: ">=1.28.0-0"
 
             """
+        let templates = [a2_kubernetes_variables(), a2_kubernetes_objects(), a2_kubernetes_resize_hook()]
         return [
             ("Chart.yaml", chart), ("values.yaml", valuesText), ("values.schema.json", schema.indentedText),
-            ("templates/a2.yaml", preamble + "\n" + KubernetesObjects(form: .template).text),
+            ("templates/a2.yaml", templates.map { String(cString: $0) }.joined()),
         ]
     }
 

@@ -28,10 +28,9 @@ public struct KubernetesSet {
     }
 
     public var text: String {
-        let objects = KubernetesObjects(
-            form: .manifest(
-                region: region, firstID: Self.ordinals(ofRegion: place)[0], domain: domain,
-                peerIDs: regions.indices.flatMap(Self.ordinals)))
+        let objects = KubernetesManifest(
+            region: region, ids: Self.ordinals(ofRegion: place), domain: domain,
+            peerIDs: regions.indices.flatMap(Self.ordinals))
         return instructions + objects.text
     }
 

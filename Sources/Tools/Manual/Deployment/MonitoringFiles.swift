@@ -1,6 +1,6 @@
+import A2AdminCommands
 /// The output of `a2 generate` for Prometheus and Grafana.
 import A2Base
-import A2Commands
 import A2Health
 import A2NodeState
 

@@ -1,5 +1,5 @@
 /// a2-health(7): the findings, from the rows of `FindingRule`.
-import A2Commands
+import A2AdminCommands
 import A2Health
 import A2NodeState
 

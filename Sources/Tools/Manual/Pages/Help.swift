@@ -1,4 +1,5 @@
 /// Help, rendered from the tables.
+import A2Console
 import A2Options
 
 public enum Help {

@@ -1,4 +1,7 @@
 /// The manual pages that are generated from the tables of options and commands. The output is checked in.
+import A2Admin
+import A2Bench
+import A2Console
 import A2Options
 
 public enum ManualPages {

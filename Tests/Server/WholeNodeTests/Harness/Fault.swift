@@ -71,7 +71,7 @@ extension SimulatedCluster {
 
     /// The region keeps its number of copies without the node, and a keyspace its three voters.
     private func isDispensable(_ node: SimulatedNode) -> Bool {
-        neighbourCount(node) > layout.copies ?? 1 && members.count > 3
+        neighbourCount(node) > (layout.copies ?? 1) && members.count > 3
     }
 
     func disturbing(

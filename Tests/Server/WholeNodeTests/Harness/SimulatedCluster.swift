@@ -202,14 +202,14 @@ final class SimulatedCluster {
             options += ["tier-dir=/data/tier", "tier-size=4mb", "maxmemory=1gb"]
         }
         if hasSecret { options += ["peer-secret-file=/secret", "peer-plaintext"] }
-        return ["serve"] + (options + layout.options + node.options).map { "--" + $0 }
+        return (options + layout.options + node.options).map { "--" + $0 }
     }
 
     func start(_ node: SimulatedNode) {
         note("node \(node.id) starts")
         let process = SimProcess(on: node.machine, mutations: mutations) { [self] in
             do {
-                let flags = try ParsedArguments(arguments(of: node)).options
+                let flags = try ParsedArguments(.serve, arguments(of: node)).options
                 return ServerMain.run(try Launch(flags: flags, environment: ["TIER_SPILLS_ALL": "1"]))
             } catch {
                 fail("\(error)")

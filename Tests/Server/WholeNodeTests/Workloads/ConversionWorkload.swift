@@ -49,7 +49,7 @@ final class ConversionWorkload: ClientWorkload {
             let replies = cluster.ask(cluster.pick(cluster.members), lines.map(\.words))
             let present = Set(replies[1].leaves)
             cluster.expect(
-                replies[0].leaves.sorted() == present.sorted() && replies[2].integer ?? 0 == Int64(present.count),
+                replies[0].leaves.sorted() == present.sorted() && (replies[2].integer ?? 0) == Int64(present.count),
                 "the keys of node \(node) disagree after conversions: \(replies.map(\.leaves))")
             for (number, time) in writes where !present.contains("\(number)") {
                 let isAtLoss = cluster.guarantees.lossMilliseconds.contains {

@@ -24,6 +24,6 @@ final class WatchWorkload: ClientWorkload {
 
     func audit() {
         let value = cluster.ask(cluster.members[0], "GET \(key)").integer ?? 0
-        cluster.expect(value >= written.max() ?? .max, "the watched key ends at \(value)")
+        cluster.expect(value >= (written.max() ?? .max), "the watched key ends at \(value)")
     }
 }

@@ -1,4 +1,5 @@
 /// The command line of `a2 console`. Short flags follow redis-cli.
+import A2Options
 
 extension Subcommand {
     public static let console = Subcommand(

@@ -9,12 +9,13 @@ import A2Commands
 import A2Consensus
 import A2Execution
 import A2Keyspace
+import A2Migration
 import A2NodeState
 import A2OS
 import A2PeerWire
 import A2Strong
 
-public final class Converter {
+final class Converter {
     private let host: MigrationHost
     private let node: Node
     private let id: KeyspaceID
@@ -36,7 +37,7 @@ public final class Converter {
     private static let clockLeadMillisecondsMax: Int64 = 30_000
 
     /// Returns whether the thread has started.
-    public static func start(_ entry: KeyspaceCatalog.Entry, _ host: MigrationHost) -> Bool {
+    static func start(_ entry: KeyspaceCatalog.Entry, _ host: MigrationHost) -> Bool {
         guard let definition = entry.definition, let order = entry.order else { return true }
         return (try? Thread.start(name: "a2-convert") { Converter(entry.id, definition, order, host: host).run() })
             != nil
@@ -125,7 +126,7 @@ public final class Converter {
         if contents.declared.contains(where: definition.overlaps) {
             fail("the option strong declares these keys; remove it first")
         }
-        // A deletion of hidden keys must not meet the new copies.
+        // The cleanup of an earlier ADOPT would delete the keys that this RELEASE copies.
         if let last = entry?.outcomes[node.id], !last.isCleanedUp {
             fail("an earlier conversion has not finished; try again")
         }
@@ -294,7 +295,7 @@ public final class Converter {
     }
 
     private func record(_ outcome: ConversionOutcome) {
-        guard awaitWritable(), entry?.outcomes[node.id]?.attempt ?? 0 <= outcome.attempt else { return }
+        guard awaitWritable(), (entry?.outcomes[node.id]?.attempt ?? 0) <= outcome.attempt else { return }
         set(.outcome, to: outcome.encoded)
         host.keyspaces.requestSync()
     }

@@ -1,4 +1,5 @@
 /// `a2 generate` on the command line.
+import A2Options
 
 extension Subcommand {
     public static let generate = Subcommand(

@@ -1,4 +1,5 @@
 /// `a2 snapshot` on the command line.
+import A2Options
 
 extension Subcommand {
     public static let snapshot = Subcommand(

@@ -1,4 +1,5 @@
 /// `a2 demo` on the command line, and the console commands that exist only there.
+import A2Options
 
 extension Subcommand {
     public static let demo = Subcommand(

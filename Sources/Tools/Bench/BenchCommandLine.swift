@@ -1,4 +1,5 @@
 /// The command line of `a2 bench`. Short flags follow redis-benchmark.
+import A2Options
 
 extension Subcommand {
     public static let bench = Subcommand(

@@ -1,5 +1,6 @@
 /// Handlers of CLIENT TRACKING and related subcommands. Their rows are defined with CLIENT.
 import A2Base
+import A2Commands
 import A2NodeState
 import A2RESP
 

@@ -1,4 +1,5 @@
 /// `a2 certificates` on the command line.
+import A2Options
 
 extension Subcommand {
     public static let certificates = Subcommand(

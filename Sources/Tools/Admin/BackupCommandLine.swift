@@ -1,4 +1,5 @@
 /// `a2 backup` on the command line.
+import A2Options
 
 extension Subcommand {
     public static let backup = Subcommand(

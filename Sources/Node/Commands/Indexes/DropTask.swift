@@ -1,0 +1,44 @@
+/// The work of FT.DROPINDEX.
+import A2Base
+import A2CRDT
+import A2Keyspace
+import A2NodeState
+import A2RESP
+import A2Search
+
+/// Every home removes the definition, so that a client finds it gone on the node that it asks next.
+final class DropTask: IndexTask {
+    private let deletesDocuments: Bool
+    /// Those of the present part that are left. Documents that arrive meanwhile stay.
+    private var remainingKeys: [[UInt8]] = []
+    /// Where that part ended when they were listed.
+    private var listedEnd = 0
+
+    init(_ arguments: Arguments, _ index: SearchIndex, _ setting: Setting) throws(CommandError) {
+        deletesDocuments = arguments.count > 2 && arguments.isWord(2, "dd")
+        // Some clients send an empty word in place of DD.
+        guard arguments.count == 2 || arguments.count == 3 && (deletesDocuments || arguments[2].isEmpty) else {
+            throw .syntax
+        }
+        super.init(index, setting)
+    }
+
+    override var passCount: Int { deletesDocuments ? 1 : 0 }
+    override var removesDefinition: Bool { true }
+
+    override func visit(_ slice: PartSlice, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Int {
+        if remainingKeys.isEmpty {
+            remainingKeys = slice.keys
+            listedEnd = slice.end
+        }
+        let count = min(remainingKeys.count, max(visit.bucketsMax / 4, 1))
+        if awaitsColdValues(of: remainingKeys.suffix(count), visit) { return slice.start }
+        for _ in 0..<count {
+            remainingKeys.removeLast().withView { name in
+                let key = visit.key(name, database: DerivedIndex.database)
+                if key.type == index.documentType { key.deleteAmongOthers() }
+            }
+        }
+        return remainingKeys.isEmpty ? listedEnd : slice.start
+    }
+}

@@ -1,0 +1,106 @@
+/// The cursors and options of SCAN and its variants.
+import A2Base
+import A2CRDT
+import A2Consensus
+import A2Keyspace
+import A2NodeState
+import A2RESP
+
+/// A cursor has the partition in its high bits and the position in its low bits. It is below 2^53, so clients that
+/// store numbers as doubles keep it exact. Zero is both the start and the end.
+///
+/// On spread data the lowest bits are those of a `CursorAuthor`.
+public struct ScanCursor {
+    private static let positionBits = Partition.positionBits
+
+    public let partition: Int
+    public let position: UInt64
+
+    public init(partition: Int, position: UInt64) {
+        self.partition = partition
+        self.position = position
+    }
+
+    /// Nil if the number is past the last partition.
+    public init?(_ number: UInt64) {
+        guard number < UInt64(Slots.partitionCount) << Self.positionBits else { return nil }
+        partition = Int(number >> Self.positionBits)
+        position = number << (64 - Self.positionBits)
+    }
+
+    public var number: UInt64 { UInt64(partition) << Self.positionBits | position >> (64 - Self.positionBits) }
+
+    /// Nil for an invalid cursor, and for one that has reached the strong keyspaces.
+    public static func partition(ofScan arguments: Arguments) -> Int? {
+        arguments[1].scanCursor.flatMap { ScanCursor($0) }?.partition
+    }
+
+    public static func partition(ofClusterScan arguments: Arguments) -> Int? {
+        guard arguments[1] == ByteView("0") else {
+            return arguments[1].string.split(separator: "-").last.flatMap { UInt64($0) }.flatMap { ScanCursor($0) }?
+                .partition
+        }
+        return (try? ScanOptions(arguments, from: 2, of: nil, takesSlot: true)).map {
+            ($0.slot ?? 0) / Slots.perPartition
+        }
+    }
+}
+
+public struct ScanOptions {
+    public var pattern: [UInt8] = [UInt8(ascii: "*")]
+    public var count: Int64 = 10
+    public var type: [UInt8]?
+    public var showsValues = true
+    public var slot: Int?
+
+    /// `scanned` is the collection type, or nil for SCAN.
+    public init(_ arguments: Arguments, from first: Int, of scanned: ValueType?, takesSlot: Bool = false)
+        throws(CommandError)
+    {
+        var index = first
+        while index < arguments.count {
+            let isNoValues = arguments.isWord(index, "novalues")
+            if isNoValues || arguments.isWord(index, "noscores") {
+                if isNoValues, scanned != .hash { throw .fixed("ERR NOVALUES option can only be used in HSCAN") }
+                if !isNoValues, scanned != .sortedSet { throw .fixed("ERR NOSCORES option can only be used in ZSCAN") }
+                showsValues = false
+                index += 1
+                continue
+            }
+            guard index + 1 < arguments.count else { throw .syntax }
+            if arguments.isWord(index, "count") {
+                count = try arguments.integer(index + 1)
+                guard count >= 1 else { throw .syntax }
+            } else if arguments.isWord(index, "match") {
+                pattern = try arguments.pattern(index + 1).array
+            } else if scanned == nil, arguments.isWord(index, "type") {
+                type = arguments[index + 1].array
+            } else if takesSlot, arguments.isWord(index, "slot") {
+                guard slot == nil else { throw .fixed("ERR SLOT option can only be specified once") }
+                slot = try arguments.slot(index + 1)
+            } else {
+                throw .syntax
+            }
+            index += 2
+        }
+    }
+}
+
+extension ByteView {
+    /// Parses a cursor as leniently as Redis does: leading zeros, a sign and the empty string are accepted.
+    public var scanCursor: UInt64? {
+        let isNegative = count > 1 && self[0] == UInt8(ascii: "-")
+        let digits = isNegative || count > 1 && self[0] == UInt8(ascii: "+") ? dropFirst(1) : self
+        var value: UInt64 = 0
+        for index in 0..<digits.count {
+            let digit = digits[index] &- 48
+            guard digit < 10 else { return nil }
+            let (product, overflow) = value.multipliedReportingOverflow(by: 10)
+            let (sum, carry) = product.addingReportingOverflow(UInt64(digit))
+            if overflow || carry { return nil }
+            value = sum
+        }
+        if SourceCursor(value) != nil { return 0 }
+        return isNegative ? 0 &- value : value
+    }
+}

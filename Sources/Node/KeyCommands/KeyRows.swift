@@ -1,0 +1,11 @@
+/// The commands for strings, documents, queries, scripts, connections and keys of any type.
+import A2Commands
+
+public let keyRows: [[Command]] = [
+    stringCommands, conditionalCommands, boundedIncrementCommands, multiStringCommands, stringRangeCommands,
+    counterCommands, lcsCommands, bitmapCommands, bitfieldCommands, hyperLogLogCommands, keyCommands, sortCommands,
+    expiryCommands, payloadCommands, migrateCommands, scanCommands, walkCommands, transactionCommands, scriptCommands,
+    functionCommands, quotaCommands, spendingCommands, documentCommands, documentReadingCommands, documentEditCommands,
+    indexCommands, queryCommands, connectionCommands, clientCommands, memoryCommands, debugCommands, a2Commands,
+    tokenCommands, digestCommands, clusterCommands, versionCommands,
+]

@@ -1,0 +1,59 @@
+/// The list of subcommands, and how the first argument selects one. Each tool defines its own command line.
+import A2Admin
+import A2Bench
+import A2Console
+import A2Options
+
+extension Subcommand {
+    public static let all: [Subcommand] = [
+        demo, serve, cluster, console, top, bench, backup, snapshot, migrate, inspect, report, certificates, generate,
+        Subcommand(
+            "completions", "Print completions for a shell.", operands: "bash|zsh|fish", operandsMin: 1, operandsMax: 1,
+            operandWords: ["bash", "zsh", "fish"],
+            description: "Prints the completion script for the given shell.",
+            examples: [("a2 completions bash > /usr/share/bash-completion/completions/a2", "install for bash")]),
+        Subcommand("version", "Print the version.", examples: [("a2 version", "print the version")]),
+        Subcommand(
+            "help", "Show help for a subcommand, or a guide.", operands: "[SUBCOMMAND [VERB] | GUIDE]", operandsMax: 2,
+            examples: [("a2 help serve", "list all options of serve"), ("a2 help guides", "list the guides")]),
+        Subcommand(
+            "man", "Print a generated manual page.", operands: "PAGE", operandsMin: 1, operandsMax: 1, isHidden: true),
+    ]
+
+    public static var visible: [Subcommand] { all.filter { !$0.isHidden } }
+
+    public static func named(_ name: String) -> Subcommand? { all.first { $0.name == name } }
+}
+
+extension ParsedArguments {
+    /// From the arguments after the program's name. No arguments at all read as `help`.
+    public init(_ arguments: [String]) throws(UsageError) {
+        let subcommand: Subcommand
+        switch arguments.first {
+        case nil, "-h", "--help": subcommand = Self.subcommand("help")
+        case "-V", "--version": subcommand = Self.subcommand("version")
+        case "start": subcommand = Self.subcommand("serve")  // As Atlas calls it.
+        case let name?:
+            guard let known = Subcommand.named(name) else { throw Self.unknown(name) }
+            subcommand = known
+        }
+        try self.init(subcommand, Array(arguments.dropFirst()))
+    }
+
+    private static func subcommand(_ name: String) -> Subcommand {
+        guard let found = Subcommand.named(name) else { preconditionFailure("no subcommand \(name)") }
+        return found
+    }
+
+    private static func unknown(_ name: String) -> UsageError {
+        let isFlag = name.hasPrefix("-")
+        // A verb without its subcommand.
+        if let owner = Subcommand.visible.first(where: { $0.visibleVerbs.contains { $0.name == name } }) {
+            return UsageError(
+                "unknown subcommand '\(name)'; did you mean '\(owner.name) \(name)'?\nTry 'a2 help \(owner.name)'.")
+        }
+        let known = isFlag ? ["--help", "--version"] : Subcommand.visible.map(\.name)
+        return UsageError(
+            "unknown \(isFlag ? "flag" : "subcommand") '\(name)'" + didYouMean(name, known) + "\nTry 'a2 help'.")
+    }
+}
