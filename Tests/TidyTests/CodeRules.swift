@@ -168,6 +168,7 @@ enum CodeRules {
             guard tokens[start].followsSpace, tokens[start].isSign("?"), tokens[start + 1].isSign("?") else {
                 return false
             }
+            if tokens[start + 2].isSign("(") { return false }
             let rest = tokens[(start + 3)...].drop { !$0.followsSpace && ($0.kind == .word || $0.isSign(".")) }.prefix(
                 2)
             let signs = rest.map { ($0.followsSpace ? " " : "") + ($0.kind == .sign ? $0.text : "") }.joined()

@@ -50,7 +50,7 @@ import Testing
 
     @Test(
         "Compared defaults",
-        arguments: [("a ?? 0 < c", true), ("a ?? .max == c", true), ("(a ?? 0) < c", false), ("a ?? 1 << c", false)])
+        arguments: [("a ?? 0 < c", true), ("a ?? .max == c", true), ("(a ?? 0) < c", false), ("a ?? (b < c)", false)])
     func comparedDefaults(text: String, isFound: Bool) {
         #expect(lines(CodeRules.comparedDefaults(source(text))) == (isFound ? [1] : []))
     }

@@ -1,5 +1,5 @@
-import A2AdminCommands
 /// The parts of the health report that need a long time or a hostile peer.
+import A2AdminCommands
 import A2Base
 import A2Health
 import Testing

@@ -214,10 +214,7 @@ extension RecordCodec {
             let first = reader.stamp()
             let last = reader.stamp()
             guard let operations = decodeOperations(&reader), operations.family != nil,
-                first<
-                    last,
-                    first
-                >(delta.packs.last?.last ?? .zero), first.replica == last.replica,
+                first < last && first > (delta.packs.last?.last ?? .zero), first.replica == last.replica,
                 first.replica == (delta.packs.first?.first ?? first).replica
             else { return nil }
             delta.packs.append(PatchPack(first: first, last: last, operations: operations))

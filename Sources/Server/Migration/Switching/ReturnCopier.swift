@@ -80,7 +80,7 @@ final class ReturnCopier {
     /// Brings the source's search indexes up to date; the flush has dropped its own. A refusal only warns, because the
     /// source may lack search.
     private func defineIndexes() throws {
-        let commands = host.node.cluster.indexes.contents.commands
+        let commands = host.node.indexes.contents.commands
         guard commands != sentIndexCommands, databases.contains(DerivedIndex.database) else { return }
         var removals: [[[UInt8]]] = []
         for command in sentIndexCommands.reversed() where !commands.contains(command) {

@@ -1,5 +1,5 @@
-import A2AdminCommands
 /// The output of `a2 generate` for Prometheus and Grafana.
+import A2AdminCommands
 import A2Base
 import A2Health
 import A2NodeState

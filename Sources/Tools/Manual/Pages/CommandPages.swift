@@ -3,36 +3,17 @@ import A2Commands
 import A2NodeState
 
 enum CommandPages {
-    /// Groups and their commands, in table order.
-    private static var groups: [(title: String, commands: [CommandSpec])] {
-        var groups: [(title: String, commands: [CommandSpec])] = []
-        for command in CommandTable.shared.commands {
-            let title = title(of: command.group.description)
-            if let place = groups.firstIndex(where: { $0.title == title }) {
-                groups[place].commands.append(command)
-            } else {
-                groups.append((title, [command]))
-            }
-        }
-        return groups
-    }
+    /// By group, in the order of the page.
+    private static let titles: KeyValuePairs = [
+        "string": "Strings", "bitmap": "Bitmaps", "set": "Sets", "hash": "Hashes", "list": "Lists",
+        "sorted-set": "Sorted sets", "geo": "Geospatial indexes", "hyperloglog": "HyperLogLog", "generic": "Keys",
+        "a2": "Commands specific to a2", "server": "Server", "transactions": "Transactions", "scripting": "Scripting",
+        "pubsub": "Publish and subscribe", "stream": "Streams", "quota": "Quotas", "json": "JSON documents",
+        "search": "Search", "connection": "Connections", "cluster": "Cluster",
+    ]
 
-    private static func title(of group: String) -> String {
-        switch group {
-        case "hash": "Hashes"
-        case "string", "bitmap", "list", "set", "stream", "quota":
-            group.prefix(1).uppercased() + group.dropFirst() + "s"
-        case "sorted-set": "Sorted sets"
-        case "generic": "Keys"
-        case "pubsub": "Publish and subscribe"
-        case "hyperloglog": "HyperLogLog"
-        case "json": "JSON documents"
-        case "search": "Search"
-        case "geo": "Geospatial indexes"
-        case "connection": "Connections"
-        case "a2": "Commands specific to a2"
-        case let name: name.prefix(1).uppercased() + name.dropFirst()
-        }
+    private static var groups: [(title: String, commands: [CommandSpec])] {
+        titles.map { group, title in (title, CommandTable.shared.commands.filter { $0.group.description == group }) }
     }
 
     /// Commands that scan the partitions one at a time, not atomically.
