@@ -10,9 +10,9 @@
 ///     clocks apart: a later write loses, or the nodes differ
 ///         ConflictTable "Seen and then written wins"; ClockGuardTests
 ///     equal times, different values, for good
-///         ConflictTableTests "At the same instant the lower …"
+///         TimedConflictTests "At the same instant the lower …"
 ///     types that clash are dropped
-///         ConflictTableTests "U6"
+///         TimedConflictTests "U6"
 ///     deltas lost in a full channel or to a peer that is down
 ///         ReplicationScenarioTests "A peer that has fallen out …"
 ///     two dial each other and send all twice; everything again

@@ -1,9 +1,9 @@
-/// The conflicts of strings, counters, expiry and whole-key commands as one table, which the simulator runs on two nodes
-/// and on three, and the end-to-end tests on real processes whose links are cut and healed.
+/// The conflicts of strings, counters, expiry and whole-key commands as one table, which runs on the core alone, and on
+/// whole nodes whose links are cut and healed.
 ///
 ///     S1, C1, E1 and U1 to U11   the rules as they are numbered where the design was made; those of
 ///                                collections are in CollectionConflicts
-///     tie, Z3                    need one instant on two nodes: only in SimulatorTests/ConflictTableTests
+///     tie, Z3                    need one instant on two nodes: only in SimulatorTests/TimedConflictTests
 ///     others                     rules that follow from those, for every command that writes
 public struct Conflict: Sendable, CustomStringConvertible {
     public let name: String
@@ -88,6 +88,9 @@ public struct Conflict: Sendable, CustomStringConvertible {
             "INCRBYFLOAT ‖ INCRBYFLOAT ‖ INCR", before: ["SET k 10.5"],
             ["1 INCRBYFLOAT k 0.25", "2 INCRBYFLOAT k 5", "2 INCRBYFLOAT k 1"], shows: ["GET k": "16.75"]),
         Conflict(
+            "INCRBYFLOAT of a fraction that binary cannot hold", before: ["SET k 10.50"],
+            ["1 INCRBYFLOAT k 0.1", "2 INCRBYFLOAT k 5", "2 INCRBYFLOAT k 1"], shows: ["GET k": "16.6"]),
+        Conflict(
             "A counter deleted and counted again by one, while another counts", before: ["INCRBY k 10"],
             ["1 DEL k", "1 INCRBY k 2", "2 INCRBY k 100"], shows: ["GET k": "102"]),
         Conflict(
@@ -121,6 +124,7 @@ public struct Conflict: Sendable, CustomStringConvertible {
             "APPEND to a counter ‖ SET", before: ["INCR k"], ["1 SET k new", "2 APPEND k x"], shows: ["GET k": "new"]),
         Conflict("APPEND to a counter ‖ DEL", before: ["INCR k"], ["1 DEL k", "2 APPEND k x"], shows: ["GET k": "x"]),
         Conflict("SETBIT ‖ SETBIT", before: ["SET k @"], ["1 SETBIT k 7 1", "2 SETBIT k 2 1"], shows: ["GET k": "a"]),
+        Conflict("SETBIT ‖ SETBIT on no key", ["1 SETBIT k 1 1", "2 SETBIT k 7 1"], shows: ["GET k": "A"]),
         Conflict(
             "SETRANGE ‖ SETRANGE apart", before: ["SET k ......"], ["1 SETRANGE k 0 ab", "2 SETRANGE k 4 yz"],
             shows: ["GET k": "ab..yz"]),

@@ -27,7 +27,7 @@ import Testing
         story("a DEL that saw the LSET but not its push", "0 RPUSH k c; 0>1; 1 LSET k 2 x; 1>2; 2 DEL k", "c"),
     ]
 
-    @Test("All members show the same list", arguments: stories, ConflictTableTests.sizes)
+    @Test("All members show the same list", arguments: stories, TimedConflictTests.sizes)
     func conflict(story: Story, members: Int) { story.check(members: members) }
 
     @Test("An LSET ahead of its push is no element")

@@ -27,6 +27,6 @@ import Testing
             answer: "n m"),
     ]
 
-    @Test("All members show the same score", arguments: stories, ConflictTableTests.sizes)
+    @Test("All members show the same score", arguments: stories, TimedConflictTests.sizes)
     func conflict(story: Story, members: Int) { story.check(members: members) }
 }
