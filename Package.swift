@@ -102,7 +102,7 @@ let modules: [Module] = [
     .tests("Cluster/SimulatorTests", uses: ["Simulator", "TestSupport"]),
     .tests("Server/MigrationTests", uses: ["Migration", "TestSupport"]),
     .tests("Server/ServerTests", uses: ["Server", "TestSupport"]),
-    .tests("Server/WholeNodeTests", uses: ["Server", "Bench", "Simulator", "TestSupport"]),
+    .tests("Server/WholeNodeTests", uses: ["Server", "Admin", "Bench", "Simulator", "TestSupport"]),
     .tests("Tools/ClientTests", uses: ["Client", "TestSupport"]),
     .tests("Tools/DataToolsTests", uses: ["Admin", "TestSupport"]),
     .tests("Tools/BenchTests", uses: ["Bench", "TestSupport"]),

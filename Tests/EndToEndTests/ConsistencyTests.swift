@@ -37,21 +37,5 @@ extension EndToEnd {
             #expect(try client.run("FLUSHALL") == .ok)
             #expect(try client.run("DBSIZE") == .integer(0))
         }
-
-        @Test("Without a majority a quorum command is refused, and a local one runs")
-        func minority() throws {
-            let mesh = try Mesh(2)
-            try mesh.waitUntilAllWritable()
-            let client = try mesh.connect(0)
-            #expect(try client.run("A2.CONSISTENCY QUORUM") == .ok)
-            try #require(try poll(forSeconds: 60) { try client.run("SET k 1") == .ok })
-            mesh.kill(1)
-            #expect(try client.run("CONFIG SET strong-timeout 200") == .ok)
-            #expect(try client.errorCode("SET k 2") == "NOQUORUM")
-            // Of two copies, either has every acknowledged write.
-            #expect(try poll(forSeconds: 40) { try client.run("GET k") == .text("1") })
-            #expect(try client.run("A2.CONSISTENCY LOCAL") == .ok)
-            #expect(try client.run("SET k 2") == .ok)
-        }
     }
 }

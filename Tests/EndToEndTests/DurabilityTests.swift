@@ -142,36 +142,6 @@ import Testing
         #expect(try ephemeral.connect().call("SAVE").isError)
     }
 
-    @Test("A node that is killed while its peer is away keeps its name, and takes writes at once")
-    func killedAlone() throws {
-        let directory = try TemporaryDirectory()
-        let other = try TemporaryDirectory()
-        let ports = [try ServerProcess.freePort(), try ServerProcess.freePort()]
-        func start(_ own: Int) throws -> ServerProcess {
-            try ServerProcess.durable(
-                in: [directory, other][own],
-                [
-                    "--node-id", "\(own + 1)", "--peer-port", "\(ports[own])", "--peer", "127.0.0.1:\(ports[1 - own])",
-                    "--fsync", "always",
-                ])
-        }
-        let away = try start(1)
-        var server = try start(0)
-        #expect(try poll(forSeconds: 30) { try server.connect().call("INCR", "count") == .integer(1) })
-        #expect(try poll(forSeconds: 30) { try away.connect().call("GET", "count").string == "1" })
-        away.end(SIGTERM)
-        for signal in [SIGTERM, SIGKILL, SIGKILL] {
-            server.end(signal)
-            server = try start(0)
-            let client = try server.connect()
-            let soon = Deadline(seconds: 3)
-            #expect(try poll(forSeconds: 40) { try client.call("SET", "after", "1") == .ok })
-            #expect(isTimely(!soon.hasPassed))
-            #expect(try client.call("INFO", "a2").string?.contains("a2_replica:1\r\n") == true)
-        }
-        server.end(SIGKILL)
-    }
-
     @Test("A node with data of its own is given a peer: both sides refuse, and keep their data")
     func joining() throws {
         let directories = [try TemporaryDirectory(), try TemporaryDirectory(), try TemporaryDirectory()]

@@ -20,33 +20,4 @@ extension Mesh {
     func link(_ number: Int, _ other: Int, _ state: String) throws {
         #expect(try connect(number).call("A2.LINK", "\(other + 1)", state) == .ok)
     }
-
-    /// Until its identity has been written some times since, every second or two: by then it says how far the node is.
-    func waitUntilRenewed(_ number: Int) throws {
-        let path = path(number) + "/identity"
-        func written() -> Date? {
-            (try? FileManager.default.attributesOfItem(atPath: path))?[.modificationDate] as? Date
-        }
-        for _ in 0..<3 {
-            let before = written()
-            guard poll(forSeconds: 20, until: { written() != before }) else { throw TestSupportError("no renewal") }
-        }
-    }
-
-    /// Several backlogs full of commands of all kinds.
-    func write(_ number: Int, rounds: Int = 4000, valueBytes: Int = 700) throws {
-        let client = try connect(number)
-        let value = String(repeating: "v", count: valueBytes)
-        for round in 0..<rounds {
-            client.enqueue([bytes("SET"), bytes("key:\(number):\(round)"), bytes(value + "\(round)")])
-            client.enqueue([bytes("INCR"), bytes("counter:\(round % 50)")])
-            if round % 10 == 0 { client.enqueue([bytes("DEL"), bytes("key:\(number):\(round / 2)")]) }
-            if round % 400 == 399 {
-                for _ in 0..<840 { _ = try client.receive() }
-            }
-        }
-        _ = try client.call("MULTI")
-        for key in ["a", "b", "c", "d"] { _ = try client.call("APPEND", key, "together \(number)") }
-        _ = try client.call("EXEC")
-    }
 }

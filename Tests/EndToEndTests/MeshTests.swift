@@ -39,26 +39,6 @@ extension EndToEnd {
             #expect(try mesh.connect(1).call("STRLEN", "large:0") == .integer(500_000))
         }
 
-        @Test("A node killed and started empty fetches all data before it writes, its earlier writes included")
-        func emptyRestart() throws {
-            let mesh = try Mesh(3)
-            try mesh.waitUntilAllWritable()
-            let second = try mesh.connect(1)
-            for index in 0..<500 { second.enqueue([bytes("INCR"), bytes("mine:\(index % 50)")]) }
-            for _ in 0..<500 { _ = try second.receive() }
-            try mesh.waitUntilEqual()
-            mesh.kill(1)
-            let first = try mesh.connect(0)
-            for index in 0..<500 { #expect(try first.call("INCR", "mine:\(index % 50)").isError == false) }
-            try mesh.start(1)
-            try mesh.waitUntilWritable(1)
-            let again = try mesh.connect(1)
-            #expect(try again.call("GET", "mine:7").string == "20")
-            for index in 0..<50 { #expect(try again.call("INCR", "mine:\(index)") == .integer(21)) }
-            try mesh.waitUntilEqual()
-            #expect(try mesh.connect(2).call("GET", "mine:49").string == "21")
-        }
-
         @Test("The first write of a node that has peers waits for them, however early it comes")
         func earlyWrite() throws {
             let gone = try ServerProcess.freePort()
@@ -93,57 +73,6 @@ extension EndToEnd {
             #expect(try client.call("INFO", "a2").string?.contains("a2_node_id:2\r\n") == true)
         }
 
-        @Test("A value larger than the backlog reaches the peer")
-        func largeValue() throws {
-            let mesh = try Mesh(2, settings: [(name: "window-bytes", value: "1mb")])
-            try mesh.waitUntilAllWritable()
-            let value = [UInt8](repeating: 120, count: 3_000_000)
-            #expect(try mesh.connect(0).call(bytes: [bytes("SET"), bytes("large"), value]) == .ok)
-            let other = try mesh.connect(1)
-            #expect(try poll(forSeconds: 40) { try other.call("STRLEN", "large") == .integer(3_000_000) })
-            try mesh.waitUntilEqual()
-        }
-
-        @Test("Increments on all nodes at once are neither lost nor counted twice while links are cut and healed")
-        func countersThroughCuts() throws {
-            let mesh = try Mesh(3, settings: [(name: "window-bytes", value: "1mb")])
-            try mesh.waitUntilAllWritable()
-            let ports = try (0..<3).map { try mesh.node($0).port }
-            let acknowledged = Counter()
-            let failures = concurrently(4) { worker in
-                if worker == 3 {
-                    for round in 0..<10 {
-                        let number = round % 3
-                        let client = try RESPClient(port: ports[number])
-                        let other = (number + 1) % 3 + 1
-                        guard try client.call("A2.LINK", "\(other)", "BLOCK") == .ok else {
-                            throw TestSupportError("A2.LINK BLOCK")
-                        }
-                        _ = try client.call("DEBUG", "SLEEP", "0.15")
-                        guard try client.call("A2.LINK", "\(other)", "UP") == .ok else {
-                            throw TestSupportError("A2.LINK UP")
-                        }
-                    }
-                    return
-                }
-                let client = try RESPClient(port: ports[worker])
-                for batch in 0..<200 {
-                    for index in 0..<100 {
-                        client.enqueue([bytes("INCR"), bytes("count:\((batch * 7 + index) % 300)")])
-                    }
-                    for _ in 0..<100 where try !client.receive().isError { acknowledged.increment() }
-                }
-            }
-            #expect(failures.isEmpty, "\(failures)")
-            try mesh.waitUntilEqual()
-            for number in 0..<3 {
-                let client = try mesh.connect(number)
-                var sum: Int64 = 0
-                for index in 0..<300 { sum += Int64(try client.call("GET", "count:\(index)").string ?? "0") ?? 0 }
-                #expect(sum == Int64(acknowledged.value), "at node \(number + 1)")
-            }
-        }
-
         @Test("A node of another cluster, or without the secret, is refused with the reason")
         func refusals() throws {
             let directory = try TemporaryDirectory()
@@ -165,35 +94,5 @@ extension EndToEnd {
             #expect(try mesh.node(0).log.contains("--cluster"))
             #expect(try !mesh.node(0).log.contains("node 2"))
         }
-    }
-}
-
-extension EndToEnd.Replication {
-    @Test("A node that differs from two others in ten keys finds and repairs exactly those")
-    func corruption() throws {
-        let mesh = try Mesh(3)
-        try mesh.waitUntilAllWritable()
-        let first = try mesh.connect(0)
-        for index in 0..<20_000 { first.enqueue([bytes("SET"), bytes("key:\(index)"), bytes("value:\(index)")]) }
-        for _ in 0..<20_000 { _ = try first.receive() }
-        try mesh.waitUntilEqual()
-        func repaired() throws -> Int {
-            try (0..<3).reduce(0) { sum, number in
-                let info = try mesh.connect(number).call("INFO", "a2").string ?? ""
-                let line = info.split(separator: "\r\n").first { $0.hasPrefix("a2_keys_repaired:") }
-                return sum + (try #require(line.flatMap { Int($0.dropFirst("a2_keys_repaired:".count)) }))
-            }
-        }
-        // A joiner gets the first keys by state transfer.
-        let before = try repaired()
-        for index in 0..<10 { #expect(try first.call("A2.DEBUG", "CORRUPT", "key:\(index * 1999)") == .ok) }
-        #expect(try mesh.digest(0) != mesh.digest(1))
-        #expect(try first.call("A2.SYNC") == .ok)
-        // Less than the 30 seconds after which the nodes compare digests by themselves.
-        try mesh.waitUntilEqual(seconds: 20)
-        // INFO shows the counters of the last report, which may be older than the repair.
-        _ = try poll(forSeconds: 40) { try repaired() - before >= 10 }
-        let count = try repaired() - before
-        #expect(count == 10)
     }
 }

@@ -1,4 +1,4 @@
-/// The voters of a strong keyspace as real processes: failover, growth, lost folders and departures, all under load.
+/// The voters of a strong keyspace as real processes: failover over encrypted links, and growth, under load.
 import A2TestSupport
 import Foundation
 import Glibc
@@ -51,8 +51,6 @@ private final class CountingCluster {
         processes[node]?.process.waitForExit(seconds: 30)
         processes[node] = nil
     }
-
-    func forgetClient(_ node: Int) { clients[node] = nil }
 
     func call(_ node: Int, _ words: String...) throws -> Reply { try #require(clients[node]).call(words) }
 
@@ -140,48 +138,6 @@ private final class CountingCluster {
             #expect(isTimely(seconds < 2.5))
             try cluster.start(owner)
         }
-    }
-
-    @Test("Clients see no error when only their node's link to the owner is cut, and when it returns")
-    func cutLink() throws {
-        let cluster = try CountingCluster(nodes: 3)
-        try cluster.wait("the pinned owner") { try cluster.call(1, "A2.KEYSPACE", "OWNER", "k", "1") == .ok }
-        for state in ["DOWN", "UP"] {
-            #expect(try cluster.call(1, "A2.LINK", "2", state) == .ok)
-            for _ in 0..<2 { try cluster.load() }
-        }
-    }
-
-    @Test("A voter whose folder is lost or damaged is replaced, and a leaving owner hands over first")
-    func replacement() throws {
-        let cluster = try CountingCluster(nodes: 3)
-        try cluster.load()
-        for (node, isLost) in [(2, true), (3, false)] {
-            var before: [Int: String] = [:]
-            try cluster.wait("three voters") {
-                before = try cluster.voters(at: 1)
-                return before.count == 3
-            }
-            cluster.stop(node, SIGKILL)
-            let folder = try "\(cluster.path(node))/strong/\(#require(try cluster.field("id", at: 1)?.string))"
-            if isLost {
-                try FileManager.default.removeItem(atPath: cluster.path(node))
-            } else {
-                for name in ["/checkpoint", "/checkpoint.copy"] {
-                    try Data("damage".utf8).write(to: URL(filePath: folder + name))
-                }
-            }
-            try cluster.start(node)
-            try cluster.wait("a new voter") { try cluster.voters(at: 1)[node].map { $0 != before[node] } == true }
-            #expect(isLost || cluster.log(node).contains(".damaged once"))
-        }
-        try cluster.start(4)
-        try cluster.wait("the pinned owner") { try cluster.call(1, "A2.KEYSPACE", "OWNER", "k", "1") == .ok }
-        #expect(try cluster.call(1, "A2.LEAVE").isError == false)
-        cluster.forgetClient(1)
-        try cluster.wait("the departure") { cluster.log(1).contains("it has left the cluster") }
-        cluster.stop(1, SIGKILL)
-        try cluster.wait("the remaining voters") { try cluster.voters(at: 2).keys.sorted() == [2, 3, 4] }
     }
 
     @Test("A keyspace grows from one voter to three and nine, by snapshot", .enabled(if: TestEnvironment.runsSlowTests))

@@ -70,8 +70,6 @@ extension Cluster {
         case -1: replace(index, node)
         case 40..<100 where plan.hasShortLivedKeys:
             if serves(node, [Workload.keys[0]]) { useShortLivedKey(index, node) }
-        case 80..<90 where plan.undoes: _ = workload.putBack(on: node.core)
-        case 90..<100 where plan.undoes: changeStream(node)
         case 0..<30: count(index, node)
         case 30..<42: transaction(index, node)
         case 42..<47 where plan.bigValues: fill(index, node)

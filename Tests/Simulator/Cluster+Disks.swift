@@ -22,7 +22,6 @@ struct ClusterWalk {
     var partition = 0
     var export: StateExport?
     var bytes: [UInt8] = []
-    var headBytes = 0
     /// The log's end when the last partition was done.
     var end: Int?
 }
@@ -49,11 +48,11 @@ extension Cluster {
         settings.incarnation = disk.incarnation
         let wall = moment(index).unixMilliseconds
         let sinceEpoch = UInt64(max(wall, disk.leaseMilliseconds) - Stamp.epochMilliseconds)
-        let lease = plan.faultsOfDisk.contains(.ignoresLease) ? 0 : disk.leaseMilliseconds
+        let lease = disk.leaseMilliseconds
         let core = SimNode(
             replica: disk.replicaAtStart, counted: [disk.replicaAtStart], seed: random.next(),
             backlogBytes: plan.backlogBytes,
-            start: plan.faultsOfDisk.contains(.reusesPositions) ? 0 : sinceEpoch << 22, keepsLog: true,
+            start: sinceEpoch << 22, keepsLog: true,
             hasQuotas: plan.hasQuotas, packing: nil)
         core.node.backlog.log?.isSynchronous.store(disk.sync == .always, ordering: .relaxed)
         core.node.id = disk.replica.isPooled ? slots[index].number : disk.replica.impliedNode
@@ -71,7 +70,6 @@ extension Cluster {
         past.resumePoints = disk.resumePoints
         past.isUnsure = disk.isUnsure
         past.cluster = disk.cluster
-        past.formatLevel = disk.formatLevel
         past.incarnation = disk.knownIncarnation
         past.isCopy = disk.isCopy
         past.meters = disk.isCopy ? .lostWithLog : disk.hasBookedMeters ? .known : .lost
@@ -92,8 +90,7 @@ extension Cluster {
             // Only now it shows how much of the batch that the crash cut is there.
             disk.batches.append(
                 ClusterDisk.Batch(
-                    entries: last.entries, versions: Self.watchedPartitions.map { node.versions($0) },
-                    unixMilliseconds: last.unixMilliseconds))
+                    entries: last.entries, versions: Self.watchedPartitions.map { node.versions($0) }))
         }
         disk.isCut = false
         disk.shown = nil
@@ -115,10 +112,8 @@ extension Cluster {
     func renewLease(_ index: Int) {
         guard let disk = slots[index].disk, let node = slots[index].node else { return }
         var latest = moment(index).unixMilliseconds
-        if !plan.faultsOfDisk.contains(.leasesByWallClock) {
-            for partition in Self.watchedPartitions {
-                latest = max(latest, node.core.partition(partition).pointee.momentMilliseconds)
-            }
+        for partition in Self.watchedPartitions {
+            latest = max(latest, node.core.partition(partition).pointee.momentMilliseconds)
         }
         if disk.leaseMilliseconds < latest + Self.leaseMilliseconds / 2 {
             slots[index].disk?.leaseMilliseconds = latest + Self.leaseMilliseconds
@@ -144,9 +139,7 @@ extension Cluster {
         if let latest, latest > (slots[index].disk?.leaseMilliseconds ?? .max) { renewLease(index) }
         noteName(index, node)
         readOwnFrames(index, node)
-        var batch = ClusterDisk.Batch(entries: entries, versions: Self.watchedPartitions.map { node.versions($0) })
-        batch.unixMilliseconds = moment(index).unixMilliseconds
-        if plan.undoes { batch.shown = sighting(index, node) }
+        let batch = ClusterDisk.Batch(entries: entries, versions: Self.watchedPartitions.map { node.versions($0) })
         slots[index].disk?.batches.append(batch)
         notePlace(index, node)
     }
@@ -190,7 +183,6 @@ extension Cluster {
         } else if isDone {
             node.walk?.end = slots[index].disk?.batchesWritten
             counts.snapshots += 1
-            if plan.faultsOfDisk.contains(.dropsLogEarly) { finishWalk(index, node, isEarly: true) }
         }
         let isDrawnOut = node.walk.map { isSlow($0) } ?? false
         let wait =
@@ -225,7 +217,6 @@ extension Cluster {
                 partition.pointee.causal.beginWalk()
                 export = StateExport(.everything)
                 export.writeHead(partition, into: &bytes)
-                walk.headBytes = bytes.count
                 if isSlow(walk) {
                     // As for any key but the first of a partition.
                     walk.bytes = bytes.array
@@ -238,8 +229,7 @@ extension Cluster {
             walk.export = export
             if isDone {
                 partition.pointee.causal.endWalk()
-                walk.states[walk.partition] =
-                    plan.faultsOfDisk.contains(.headsWalksLate) ? lateHead(partition, over: walk) : walk.bytes
+                walk.states[walk.partition] = walk.bytes
                 walk.export = nil
                 walk.bytes = []
                 walk.partition += 1
@@ -249,28 +239,15 @@ extension Cluster {
         return true
     }
 
-    /// The keys of a walk under the versions that the partition has now.
-    private func lateHead(_ partition: UnsafeMutablePointer<Partition>, over walk: ClusterWalk) -> [UInt8] {
-        var head = ByteBuffer()
-        var export = StateExport(.everything)
-        export.writeHead(partition, into: &head)
-        return head.array + walk.bytes.dropFirst(walk.headBytes)
-    }
-
     /// The snapshot counts once the log is on the disk up to the walk's end; then the log before it may go.
-    private func finishWalk(_ index: Int, _ node: ClusterNode, isEarly: Bool = false) {
+    private func finishWalk(_ index: Int, _ node: ClusterNode) {
         guard let walk = node.walk, let end = walk.end, let disk = slots[index].disk,
-            disk.batchesSynced >= end || isEarly
+            disk.batchesSynced >= end
         else { return }
         node.walk = nil
         note("node \(slots[index].number) has a snapshot")
         slots[index].disk?.snapshot = ClusterDisk.Snapshot(
             states: walk.states, countsOthers: walk.countsOthers, replica: walk.replica, holding: walk.holding)
-        if plan.undoes, let snapshot = slots[index].disk?.snapshot {
-            let time = moment(index).unixMilliseconds
-            slots[index].disk?.archivedSnapshots.append((snapshot, walk.start, time))
-            slots[index].disk?.archivedBatches += disk.batches.prefix(walk.start - disk.batchesDropped)
-        }
         slots[index].disk?.drop(before: walk.start)
     }
 
@@ -284,7 +261,7 @@ extension Cluster {
         disk.floor = disk.synced ?? []
         disk.moments = Self.watchedPartitions.map { node.core.partition($0).pointee.momentMilliseconds }
         if isClean { disk.batchesSynced = disk.batchesWritten }
-        if isClean { disk.isWhole = node.stack.hasAllOwnWrites || plan.faultsOfDisk.contains(.stopsMakeWhole) }
+        if isClean { disk.isWhole = node.stack.hasAllOwnWrites }
         let lost = disk.lose(random: &random)
         counts.batchesLost += lost
         if lost == 0 {

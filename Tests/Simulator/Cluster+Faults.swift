@@ -28,7 +28,6 @@ extension Cluster {
         case .copy: copyDisk(random.below(plan.nodes))
         case .setBack: setBack(random.below(plan.nodes))
         case .powerLoss: losePower()
-        case .upgrade: advanceUpgrade()
         case .join: join()
         case .joinPartly: join(isPartly: true)
         case .leave: leave()
@@ -341,7 +340,6 @@ extension Cluster {
         note("all is put right")
         isQuiescing = true
         followRealPlan()
-        finishUpgrade()
         for from in slots.indices {
             for to in slots.indices where cuts[from][to] { heal(from, to) }
             slots[from].clock.skewMilliseconds = min(max(slots[from].clock.skewMilliseconds, -50), 50)

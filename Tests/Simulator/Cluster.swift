@@ -128,8 +128,6 @@ public final class Cluster {
         var copy: ClusterDisk?
         /// The life that began with such a copy.
         var lifeSetBack = 0
-        /// The highest level that the installed binary reads.
-        var release = FormatLevel.base
 
         /// Everything that this process has announced is there, whatever happened to the one before.
         var keepsWhatItSays: Bool { disk?.isCopy == false && lifeSetBack != lives }
@@ -309,9 +307,6 @@ public final class Cluster {
         if seeds.isEmpty, slots[index].disk?.cluster.id == nil, slots.contains(where: { $0.node != nil }) {
             mayHaveTwoClusters = true
         }
-        // An older binary refuses the directory, so the operator installs the newer one.
-        slots[index].release = max(slots[index].release, slots[index].disk?.formatLevel ?? .base)
-        settings.readableLevel = slots[index].release
         settings.timing = plan.timing
         settings.timing.tunnelMilliseconds = 0
         settings.placement = placement(index)
@@ -402,18 +397,13 @@ public final class Cluster {
                     node.stack.logRead(link: link, readLog(index, read), moment(index))
                     planTurn(index, in: 1)
                 case .endLogRead: break
-                case .writeFormatLevel(let level):
-                    slots[index].disk?.formatLevel = level
-                    node.core.node.backlog.formatLevel = level
                 case .keepMembers(let entries):
-                    if !plan.faultsOfDisk.contains(.forgetsMembers) {
-                        slots[index].disk?.members = KeptReplication(members: entries).encoded
-                    }
+                    slots[index].disk?.members = KeptReplication(members: entries).encoded
                 case .noteResumePoints(let points, let onceSynced):
                     if !onceSynced { slots[index].disk?.resumePoints = points }
                 case .keepCluster(let cluster): keep(cluster, index, node)
                 case .keepReplica(let own, let isUnsure):
-                    if !plan.faultsOfDisk.contains(.forgetsReplicaID) { slots[index].disk?.replica = own.replica }
+                    slots[index].disk?.replica = own.replica
                     slots[index].disk?.knownIncarnation = own.incarnation
                     slots[index].disk?.isUnsure = isUnsure
                     node.isUnsure = isUnsure
@@ -421,7 +411,7 @@ public final class Cluster {
                     slots[index].number = own.node
                 case .syncLog: queue.insert(.syncOnce(node: index, life: node.life), at: now + Int64(random.below(6)))
                 case .direct, .noteMemberAway: break
-                case .enterTunnel, .serveTunnel: fail("only whole nodes have tunnels")
+                case .enterTunnel, .serveTunnel, .writeFormatLevel: fail("only whole nodes have tunnels and upgrades")
                 case .noteMetersBooked: slots[index].disk?.hasBookedMeters = true
                 case .keepHome: slots[index].disk?.isCopy = false
                 case .log(let severity, let text):

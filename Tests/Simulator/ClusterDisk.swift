@@ -1,5 +1,5 @@
-/// The disk of a place in a cluster: it outlives the process. What was synced is there after a crash; of what was
-/// only written, entries up to some point.
+/// The state that a node of `Cluster` keeps across a restart. What was synced is there after a crash; of what was only
+/// written, entries up to some point. It tests how Replication recovers. The server's own files are tested on whole nodes.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -8,28 +8,6 @@ import A2Keyspace
 import A2NodeState
 import A2PeerWire
 
-/// Rules of a node's log writer to leave out, so that the tests can show that each is needed.
-public struct DiskFaults: OptionSet, Sendable {
-    public let rawValue: UInt16
-    public init(rawValue: UInt16) { self.rawValue = rawValue }
-
-    /// A restart does not look at how far stamps were reserved.
-    public static let ignoresLease = DiskFaults(rawValue: 1)
-    /// The positions of the backlog begin at the same place in every life.
-    public static let reusesPositions = DiskFaults(rawValue: 2)
-    public static let forgetsMembers = DiskFaults(rawValue: 8)
-    /// A new replica id is not kept before it writes.
-    public static let forgetsReplicaID = DiskFaults(rawValue: 16)
-    /// Stamps are reserved by the wall clock, also where peers have driven a partition's clock past it.
-    public static let leasesByWallClock = DiskFaults(rawValue: 32)
-    /// The log before a snapshot's walk is dropped before the log has the walk's end.
-    public static let dropsLogEarly = DiskFaults(rawValue: 64)
-    /// An orderly stop marks the disk as complete, even if the node still lacked its earlier writes.
-    public static let stopsMakeWhole = DiskFaults(rawValue: 128)
-    /// A snapshot's part of a partition is headed by what the partition has when the part is done.
-    public static let headsWalksLate = DiskFaults(rawValue: 256)
-}
-
 struct ClusterDisk {
     enum Sync: String { case always, often, everySecond, slow, never }
 
@@ -37,9 +15,6 @@ struct ClusterDisk {
     struct Batch {
         var entries: [SimEntry]
         let versions: [VersionVector]
-        var unixMilliseconds: Int64 = 0
-        /// Where the plan undoes: what the node showed after this batch.
-        var shown: (at: Int64, views: [KeyView])?
     }
 
     struct Snapshot {
@@ -57,7 +32,6 @@ struct ClusterDisk {
     var members: [UInt8] = []
     var resumePoints: [HandshakeFacts.ResumePoint] = []
     var isUnsure = false
-    var formatLevel = FormatLevel.base
     var cluster = KeptCluster()
     var hasBookedMeters = true
     var knownIncarnation: UInt128?
@@ -74,9 +48,6 @@ struct ClusterDisk {
     /// Dropped ones before the first.
     var batchesDropped = 0
     var batchesSynced = 0
-    /// Where the plan undoes: the dropped batches, and every snapshot with its first batch and the time of its end.
-    var archivedBatches: [Batch] = []
-    var archivedSnapshots: [(snapshot: Snapshot, start: Int, unixMilliseconds: Int64)] = []
     /// The last batch kept was cut by a crash.
     var isCut = false
     /// The versions of the batch before all that are kept, and all that was synced when the process ended.
@@ -115,8 +86,7 @@ struct ClusterDisk {
     mutating func lose(random: inout SeededRandom) -> Int {
         let unsynced = batchesWritten - batchesSynced
         guard unsynced > 0 else { return 0 }
-        // Where a snapshot counted too early, what was dropped for it is gone, synced or not.
-        let kept = max(batchesSynced + random.below(unsynced + 1), batchesDropped)
+        let kept = batchesSynced + random.below(unsynced + 1)
         let lost = batchesWritten - kept
         guard lost > 0 else { return 0 }
         let next = batches[kept - batchesDropped]
@@ -126,7 +96,7 @@ struct ClusterDisk {
             while entries.last?.continues == true { entries.removeLast() }
             if !entries.isEmpty {
                 batches.append(
-                    Batch(entries: entries, versions: next.versions, unixMilliseconds: next.unixMilliseconds))
+                    Batch(entries: entries, versions: next.versions))
                 isCut = true
             }
         }

@@ -88,8 +88,6 @@ public struct ClusterPlan: Sendable {
     /// Values are replaced and deleted that no other write makes, and none of them may come back. Not where a crash can
     /// take a remove with it.
     public var replaces = false
-    /// Disks keep all of their past and what the node showed; A2.RESTORE and a stream are among the commands.
-    public var undoes = false
     /// How many nodes of a hundred keep a log.
     public var durablePercent = 0
     /// See `ShortLivedKeys`.
@@ -105,7 +103,6 @@ public struct ClusterPlan: Sendable {
     /// Keys with the tag {a} can be quotas.
     public var hasQuotas = false
     public var faultsOfQuotas: QuotaFaults = []
-    public var faultsOfDisk: DiskFaults = []
     /// Nil: every node holds everything.
     public var copies: UInt8?
     public var regionCount = 1
@@ -286,8 +283,6 @@ public enum ClusterFault: Sendable {
     case setBack
     /// Every process ends at once, without a word.
     case powerLoss
-    /// A step of a rolling upgrade, in any order: see `Cluster+Upgrades`.
-    case upgrade
     case join
     /// A node joins, and does not reach one of the members for seconds.
     case joinPartly

@@ -92,8 +92,6 @@ public final class Mesh {
     /// Gives the node another peer address from its next start.
     public func move(_ number: Int) throws { peerPorts[number] = try ServerProcess.freePort() }
 
-    public func signal(_ number: Int, _ signal: Int32) { nodes[number].process.signal(signal) }
-
     public func end(_ number: Int, _ signal: Int32) {
         if nodes[number].end(signal) == nil { nodes[number].end(SIGKILL) }
         ended.insert(number)

@@ -106,6 +106,7 @@ public enum ProcessFacts {
 public enum Environment {
     /// All variables. For a duplicate name the first wins, as with getenv.
     public static var all: [String: String] {
+        if let simulated { return simulated.environment }
         var variables: [String: String] = [:]
         var entry = environ
         while let text = entry.pointee {

@@ -9,6 +9,7 @@ public protocol SystemCalls: AnyObject {
     var monotonicNanoseconds: Int64 { get }
     func randomBytes(_ count: Int) -> [UInt8]
 
+    var environment: [String: String] { get }
     var coreCount: Int { get }
     func startThread(name: String, stackBytes: Int, _ body: @escaping () -> Void) -> Int
     func join(thread: Int)

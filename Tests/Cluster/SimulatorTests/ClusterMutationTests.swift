@@ -17,9 +17,6 @@
             let profile: ClusterPlan.Profile
             var merge: Faults = []
             var replication: ReplicatorFaults = []
-            var disk: DiskFaults = []
-            /// Clocks step and processes crash more often than the profile has it.
-            var needsSteps = false
         }
 
         static let rules: [Rule] = [
@@ -32,19 +29,6 @@
             Rule(name: "who cannot be reached is counted", profile: .partitions, replication: .countsReachableOnly),
             Rule(name: "the sweep removes only young keys", profile: .absences, merge: .removesOldExpired),
             Rule(name: "history is forgotten at the lowest announced cut", profile: .flaky, merge: .settlesAtOwnCut),
-            Rule(
-                name: "a restart looks at how far stamps were reserved", profile: .diskEverything, disk: .ignoresLease,
-                needsSteps: true),
-            Rule(
-                name: "stamps are reserved by the partitions' clocks", profile: .diskEverything,
-                disk: .leasesByWallClock),
-            Rule(name: "no position of the backlog is used twice", profile: .disks, disk: .reusesPositions),
-            Rule(
-                name: "the log stays until a snapshot's end is durable", profile: .snapshots, disk: .dropsLogEarly),
-            Rule(
-                name: "a snapshot is headed by what was there before its first key", profile: .snapshots,
-                disk: .headsWalksLate),
-            Rule(name: "an orderly stop makes nobody whole", profile: .disks, disk: .stopsMakeWhole),
         ]
 
         @Test("A fence that overtakes the frames in the backlog is caught", arguments: [false, true])
@@ -82,11 +66,9 @@
             if let wanted = getenv("A2_SIM_PROFILE"), String(cString: wanted) != "\(rule.profile)" { return }
             for seed: UInt64 in 0..<60 {
                 var plan = ClusterTests.plan(rule.profile, seed: seed)
-                if rule.needsSteps { plan.faults += [(.step, 6), (.crash, 3)] }
                 let control = Cluster(seed: seed, plan: plan)
                 plan.mergeFaults = rule.merge
                 plan.faultsOfReplication = rule.replication
-                plan.faultsOfDisk = rule.disk
                 let cluster = Cluster(seed: seed, plan: plan)
                 cluster.run()
                 if cluster.failures.isEmpty { continue }

@@ -30,41 +30,6 @@ import A2Replication
             #expect((cut < write) == hasRule)
         }
 
-        @Test("The member table is kept, so a node without --peer asks for its past", arguments: [true, false])
-        func memberTable(hasRule: Bool) {
-            let scenario = Scenario([[1], [0]], .disks) { if !hasRule { $0.faultsOfDisk = .forgetsMembers } }
-            scenario.runUntilTaken(0, "SET counted 1")
-            scenario.pass(1500)
-            scenario.crash(0)
-            scenario.cluster.slots[0].disk?.isWhole = false
-            scenario.cluster.start(0, seeds: [])
-            #expect(scenario.node(0).takesWrites != hasRule)
-            if hasRule { #expect(scenario.rest() == []) }
-        }
-
-        @Test("A new replica id is kept before it writes", arguments: [true, false])
-        func newReplica(hasRule: Bool) {
-            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) {
-                $0.durablePercent = 100
-                if !hasRule { $0.faultsOfDisk = .forgetsReplicaID }
-            }
-            scenario.pass(1500)
-            scenario.runUntilTaken(0, "SET counted 1")
-            scenario.part(0, 2)
-            scenario.crash(0)
-            scenario.cluster.slots[0].disk?.isWhole = false
-            scenario.cluster.start(0, seeds: [1, 2])
-            scenario.runUntilTaken(0, "SET counted 2")
-            #expect(scenario.node(0).core.node.replica.isPooled)
-            scenario.pass(6000)
-            scenario.crash(0)
-            scenario.join(0, 2)
-            scenario.cluster.start(0, seeds: [1, 2])
-            // Under its former name the node is a member that has left, and its operator has to empty it.
-            #expect(scenario.node(0).lines.contains { $0.text.hasPrefix("this node has left") } != hasRule)
-            if hasRule { #expect(scenario.rest() == []) }
-        }
-
         /// Node 1 gets the writes of node 2 only in states of node 0, whose later slices show more than their head covers.
         @Test("A remove covers what a state has shown ahead of its versions", arguments: [true, false])
         func seenAhead(hasRule: Bool) throws {

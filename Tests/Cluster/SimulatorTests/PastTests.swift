@@ -1,4 +1,4 @@
-/// Undo in the simulator: the past at random moments, and restored values that meet concurrent writes. A2_RUNS sets how
+/// Restored values that meet concurrent writes. A2_RUNS sets how
 /// many seeds each test takes, A2_SEED the first.
 
 import A2CRDT
@@ -9,29 +9,6 @@ import Testing
 @testable import A2Simulator
 
 @Suite(.longRunning) struct PastTests {
-    @Test("A disk gives what its node showed at a moment, with snapshots, repairs and crashes in between")
-    func randomMoments() throws {
-        var undone = UndoCounts()
-        var run = Cluster.Counts()
-        for seed in Search.seeds(count: 10) {
-            var plan = ClusterPlan(seed % 4 == 3 ? .slowWalks : .snapshots, nodes: 3)
-            plan.undoes = true
-            plan.milliseconds = 8000
-            plan.disturbMilliseconds = 1000
-            let cluster = Cluster(seed: seed, plan: plan)
-            cluster.workload.types = seed % 2 == 0 ? .setsAndHashes : .listsAndSortedSets
-            cluster.run()
-            if cluster.failures.isEmpty { try cluster.checkUndo(momentsPerDisk: 10, &undone) }
-            #expect(cluster.failures.isEmpty, "seed \(seed)")
-            run += cluster.counts
-        }
-        #expect(undone.types.isSuperset(of: [.string, .set, .hash, .list, .sortedSet, .stream]))
-        #expect(
-            undone.fromSnapshots > 0 && undone.withLateWrites > 0 && undone.doubted < undone.moments / 2, "\(undone)")
-        #expect(run.recoveries > 0 && run.statesJoined > 0)
-        if TestEnvironment.variable("A2_SIM_COUNTS") != nil { print(undone, run) }
-    }
-
     @Test("Nodes agree when former values come back among other writes", arguments: CollectionTypes.allCases)
     func agreement(types: CollectionTypes) {
         for seed in Search.seeds(count: 15) {

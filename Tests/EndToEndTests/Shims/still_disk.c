@@ -1,6 +1,5 @@
 // A disk that stands still, put under a process by LD_PRELOAD: while the file named by STILL_DISK_WHILE is there, nothing
 // is written to the node's identity; while the one named by STILL_SYNC_WHILE is there, no sync of data returns.
-// SLOW_SYNC_WHILE makes every sync take 1.8 seconds, and SLOW_LOG_WHILE every sync except those of the identity.
 // While the file named by STILL_TIER_WHILE is there, no read of the tier returns. SLOW_TIER_WHILE makes each take 20 ms.
 #define _GNU_SOURCE 1
 #include <dlfcn.h>
@@ -32,7 +31,6 @@ int fdatasync(int descriptor) {
     static int (*real)(int);
     if (!real) real = dlsym(RTLD_NEXT, "fdatasync");
     while (is_on("STILL_SYNC_WHILE")) usleep(2000);
-    if (is_on("SLOW_SYNC_WHILE") || (is_on("SLOW_LOG_WHILE") && !is_identity(descriptor))) usleep(1800000);
     return real(descriptor);
 }
 

@@ -104,11 +104,7 @@ import Testing
             cluster[3].process?.kill()
             cluster.pass(milliseconds: 200)
             machine.stalledPath = nil
-            while machine.disk.bytes(of: "/data/identity")?.withView({
-                try? IdentityFormat.decode($0, path: "").identity.ending
-            }) != .lostNothing {
-                cluster.pass(milliseconds: 5)
-            }
+            while cluster[2].identity?.ending != .lostNothing { cluster.pass(milliseconds: 5) }
             cluster.pass(milliseconds: 150)
             loseTail(cluster)
         }

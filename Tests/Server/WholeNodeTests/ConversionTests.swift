@@ -13,14 +13,6 @@ private let release = "A2.KEYSPACE RELEASE v"
 private let regions = Layout(regions: [1, 1, 1])
 
 extension SimulatedCluster {
-    func expect(_ line: String, at node: Int, gives start: String) {
-        let reply = client(node).call(line)
-        let text = reply.errorText ?? reply.leaves.joined(separator: " ")
-        expect(
-            start.isEmpty ? text.isEmpty : text.hasPrefix(start),
-            "node \(node) answers \(line) with \(text.prefix(300))")
-    }
-
     /// Runs `body` while a client of the node increments a counter, and checks that each increment counts once.
     fileprivate func counting(at node: Int, _ body: () -> Void) {
         var isCounting = true

@@ -5,34 +5,6 @@ import A2Simulator
 import A2TestSupport
 import Testing
 
-extension SimulatedCluster {
-    fileprivate func figure(_ name: String, at id: Int) -> Int64 { info(self[id], "a2 stats").integer(name) ?? -1 }
-
-    fileprivate func awaitEqualData(_ ids: [Int]) {
-        wait(milliseconds: 5000) {
-            Set(ids.map { ask(self[$0], "A2.DIGEST").text }).count == 1 ? nil : "the nodes differ"
-        }
-    }
-
-    /// Runs `body` while a client sends the commands for 0, 1, 2 and so on.
-    fileprivate func writing(
-        at id: Int, everyMilliseconds pause: Int = 2, _ commands: @escaping (Int) -> [String], during body: () -> Void
-    ) {
-        var isWriting = true
-        let join = concurrently { [self] in
-            let writer = client(id)
-            for number in 0... {
-                guard isWriting else { return }
-                expect(!writer.run(commands(number).map(\.words)).contains(where: \.isError), "a write has failed")
-                pass(milliseconds: pause)
-            }
-        }
-        body()
-        isWriting = false
-        join()
-    }
-}
-
 @Suite(.longRunning, .needsDebugBuild) struct StreamTests {
     @Test("A single write and a WAIT are not delayed, and a stream of writes wakes the peers rarely") func batches() {
         simulate(Layout(fsync: "everysec")) { cluster in

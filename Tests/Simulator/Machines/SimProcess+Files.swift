@@ -23,6 +23,7 @@ extension SimProcess {
 
     private func awaitSync(of path: String) {
         scheduler.wait(nanoseconds: scheduler.duration(typicalMicroseconds: machine.syncMicroseconds))
+        if let slow = machine.slowSync, path.hasPrefix(slow.path) { sleep(microseconds: slow.microseconds) }
         while let stalled = machine.stalledPath, path.hasPrefix(stalled) { sleep(microseconds: 10_000) }
     }
 

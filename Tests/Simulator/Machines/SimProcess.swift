@@ -9,7 +9,11 @@ public final class SimMachine {
     public let number: Int
     public var disk: SimDisk
     public var coreCount = 1
+    /// Of each process that starts on it.
+    public var environment: [String: String] = [:]
     public var syncMicroseconds = 500
+    /// A sync of a path with this prefix takes that much longer.
+    public var slowSync: (path: String, microseconds: Int)?
     /// No sync returns for a path with this prefix.
     public var stalledPath: String?
     public var wallOffsetMilliseconds: Int64 = 0
@@ -23,6 +27,10 @@ public final class SimMachine {
         uptimeAtStartNanoseconds = Int64(10_000 + network.scheduler.random.below(1_000_000)) * 1_000_000
     }
 
+    public var unixMilliseconds: Int64 {
+        network.scheduler.nowNanoseconds / 1_000_000 + SimProcess.unixStartMilliseconds + wallOffsetMilliseconds
+    }
+
     public var host: String { "127.0.1.\(number)" }
 }
 
@@ -33,6 +41,7 @@ public final class SimProcess: SystemCalls {
     }
 
     public private(set) var state = State.running
+    public let environment: [String: String]
     /// Gets each write to standard output or error.
     public var onOutput: (String) -> Void = { _ in }
     public var onExit: (Int32) -> Void = { _ in }
@@ -48,11 +57,12 @@ public final class SimProcess: SystemCalls {
     private var pendingSignals: [Int32] = []
     private let signalEvent: SimEvent
 
-    private static let unixStartMilliseconds: Int64 = 1_800_000_000_000
+    fileprivate static let unixStartMilliseconds: Int64 = 1_800_000_000_000
 
     public init(on machine: SimMachine, mutations: Mutations = Mutations(), main: @escaping () -> Int32) {
         self.machine = machine
         self.mutations = mutations
+        environment = machine.environment
         scheduler = machine.network.scheduler
         signalEvent = SimEvent(scheduler)
         machine.network.machinesWithoutPower.remove(machine.number)

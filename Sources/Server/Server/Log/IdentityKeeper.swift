@@ -73,6 +73,7 @@ final class IdentityKeeper: @unchecked Sendable {
     ) throws(StorageError) {
         try lock.withLock { (_) throws(StorageError) in
             let now = readClock(buffer)
+            let latest = ServerFaults.leasesByWallClock.isInjected ? 0 : latest
             reservedMilliseconds = max(reservedMilliseconds, latest)
             var lease = min(buffer.leaseMilliseconds, Int64(file.identity.leaseUnixMilliseconds))
             // If stamps follow a peer's clock that is ahead, most of the lease is used up between two checks.
@@ -132,6 +133,7 @@ final class IdentityKeeper: @unchecked Sendable {
     }
 
     func keep(_ members: [MemberEntry]) throws(StorageError) {
+        if ServerFaults.forgetsMembers.isInjected { return }
         try change { _ in kept.members = members }
     }
 
@@ -158,7 +160,7 @@ final class IdentityKeeper: @unchecked Sendable {
             kept.isUnsure = isUnsure
             kept.incarnation = own.incarnation
             $0.owner.node = UInt32(own.node)
-            $0.owner.replica = UInt32(own.replica.rawValue)
+            if !ServerFaults.forgetsReplicaID.isInjected { $0.owner.replica = UInt32(own.replica.rawValue) }
         }
     }
 

@@ -55,7 +55,9 @@ final class LogThread {
             let end = pump.finish()
             // A node that is still recovering its own writes must do so again after the restart.
             control.keeper.note(control.buffer.placesNow.sample)
-            if control.hasAllOwnWrites.load(ordering: .acquiring) { try control.keeper.markClean(logPosition: end) }
+            if control.hasAllOwnWrites.load(ordering: .acquiring) || ServerFaults.marksAnyStopAsClean.isInjected {
+                try control.keeper.markClean(logPosition: end)
+            }
         } catch {
             control.die(error)
         }

@@ -55,7 +55,8 @@ final class Store: Sendable {
         incarnation = self.identity.owner.incarnation
         keeper = IdentityKeeper(identity)
         let latest = max(SystemClock.wallMilliseconds, Int64(self.identity.leaseUnixMilliseconds))
-        backlogStart = UInt64(max(latest - Stamp.epochMilliseconds, 0)) << Self.backlogBytesPerMillisecondBits
+        let startMilliseconds = ServerFaults.reusesPositions.isInjected ? 0 : max(latest - Stamp.epochMilliseconds, 0)
+        backlogStart = UInt64(startMilliseconds) << Self.backlogBytesPerMillisecondBits
         manifest = Guarded(try Manifest.read(from: directory))
         self.directory = DirectoryBox(directory)
     }
@@ -160,7 +161,7 @@ final class Store: Sendable {
         let loader = StoreLoader(
             node: shared.node, snapshot: found.start.snapshot, log: found.log,
             start: found.start.from, origin: origin, replica: replica,
-            leaseMilliseconds: Int64(identity.leaseUnixMilliseconds))
+            leaseMilliseconds: ServerFaults.ignoresLease.isInjected ? 0 : Int64(identity.leaseUnixMilliseconds))
         let load = try loader.load(threads: Thread.coreCount, nowMilliseconds: SystemClock.wallMilliseconds)
         shared.node.switchReplica(as: replica)
         shared.node.cluster.holdings.resume(Holding(of: shared.node.partitions))

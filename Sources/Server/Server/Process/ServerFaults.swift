@@ -2,7 +2,7 @@
 import A2Base
 
 struct ServerFaults: OptionSet, Sendable {
-    let rawValue: UInt8
+    let rawValue: UInt16
 
     /// A2.LEAVE, A2.EXPEL and A2.UPGRADE reply before the member table is on disk.
     static let repliesBeforeMembersAreDurable = ServerFaults(rawValue: 1 << 0)
@@ -13,6 +13,17 @@ struct ServerFaults: OptionSet, Sendable {
     static let sendsUnsyncedWhileMarked = ServerFaults(rawValue: 1 << 2)
     static let marksBeforeSyncing = ServerFaults(rawValue: 1 << 3)
     static let sendsBeforeUnmarking = ServerFaults(rawValue: 1 << 4)
+    /// A restart issues stamps by the wall clock, although earlier ones may have reached the end of the lease.
+    static let ignoresLease = ServerFaults(rawValue: 1 << 5)
+    /// The lease follows the wall clock, also where a peer has driven a partition's clock past it.
+    static let leasesByWallClock = ServerFaults(rawValue: 1 << 6)
+    /// The positions of the backlog begin at zero in every run.
+    static let reusesPositions = ServerFaults(rawValue: 1 << 7)
+    /// These two do not reach the identity file.
+    static let forgetsMembers = ServerFaults(rawValue: 1 << 8)
+    static let forgetsReplicaID = ServerFaults(rawValue: 1 << 9)
+    /// An orderly stop marks the log as complete, although the node still lacks some of its earlier writes.
+    static let marksAnyStopAsClean = ServerFaults(rawValue: 1 << 10)
 
     var isInjected: Bool { Self.injected.contains(self) }
 }

@@ -41,6 +41,10 @@ final class SimulatedNode {
     /// With a name, the cluster assigns the node id.
     var name: String?
     var options: [String] = []
+    /// Without the option peer, a node knows only the members on its disk.
+    var hasSeeds = true
+    /// Of all its processes.
+    var log: [String] = []
 
     init(_ machine: SimMachine, region: Int) {
         self.machine = machine
@@ -49,6 +53,8 @@ final class SimulatedNode {
 
     var id: Int { machine.number }
     var endpoint: Endpoint { Endpoint(host: machine.host, port: 6379) }
+
+    func hasLogged(_ text: String) -> Bool { log.contains { $0.contains(text) } }
 }
 
 final class SimulatedCluster {
@@ -196,7 +202,7 @@ final class SimulatedCluster {
             "snapshot-after-bytes=1mb", "snapshot-keep-hours=0", "log-format=plain", "enable-debug-command=yes",
             "audit-file=",
         ]
-        options += members.filter { $0 !== node }.map { "peer=\($0.machine.host):16379" }
+        if node.hasSeeds { options += members.filter { $0 !== node }.map { "peer=\($0.machine.host):16379" } }
         if let copies = layout.copies { options.append("copies=\(copies)") }
         if layout.spills, layout.hasDisks, node.id % 3 != 0 {
             options += ["tier-dir=/data/tier", "tier-size=4mb", "maxmemory=1gb"]
@@ -218,6 +224,7 @@ final class SimulatedCluster {
         }
         process.onOutput = { [self] line in
             note("[\(node.id)] \(line.dropLast())")
+            node.log.append(line)
             expect(
                 !["impossible", "malformed"].contains(where: line.contains), "node \(node.id) rejects a peer: \(line)")
             expect(

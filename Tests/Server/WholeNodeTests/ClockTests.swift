@@ -1,0 +1,92 @@
+/// Clocks that are ahead, and clocks that are set while nodes run.
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2TestSupport
+import Testing
+
+@testable import A2Server
+
+@Suite(.longRunning, .needsDebugBuild) struct ClockTests {
+    private static let dayMilliseconds: Int64 = 86_400_000
+
+    @Test("Beside a peer whose clock is ahead, no stamp is beyond the lease on the disk") func peerAhead() {
+        simulate(Layout(regions: [2]), mutation: ServerFaults.leasesByWallClock, symptom: "lease") { cluster in
+            cluster[2].machine.wallOffsetMilliseconds += 20_000
+            cluster.ask(cluster[2], "SET key 1")
+            cluster.wait { cluster.ask(cluster[1], "GET key").text == "1" ? nil : "no lease admits the peer's write" }
+            let written = cluster.stampOfIncrement("key", at: 1)
+            cluster.expect(written > cluster[1].machine.unixMilliseconds + 10_000, "the peer's clock is not ahead")
+            cluster.expect(cluster[1].leaseMilliseconds > written, "a stamp is beyond the lease")
+        }
+    }
+
+    @Test("After a crash, stamps follow those of lost writes, although the clock is behind") func lostStamp() {
+        simulate(Layout(regions: [1], fsync: "no"), mutation: ServerFaults.ignoresLease, symptom: "again") { cluster in
+            cluster[1].machine.stalledPath = "/data/log"
+            let lost = cluster.stampOfIncrement("key", at: 1)
+            cluster.crash([cluster[1]], losesPower: true) {
+                cluster[1].machine.stalledPath = nil
+                cluster[1].machine.wallOffsetMilliseconds -= 2000
+            }
+            cluster.expect(cluster.stampOfIncrement("key", at: 1) > lost, "a stamp may be issued again")
+        }
+    }
+
+    @Test("A clock that jumps ahead does not extend the lease, so the node accepts writes after a kill")
+    func jumpAhead() {
+        simulate(Layout(regions: [2])) { cluster in
+            let machine = cluster[1].machine
+            cluster.expectedErrors.append("clock")
+            cluster.pass(milliseconds: 2000)
+            machine.wallOffsetMilliseconds += Self.dayMilliseconds
+            cluster.expect("SET key 2", at: 1, gives: "MISCONF")
+            cluster.crash([cluster[1]], losesPower: false) { machine.wallOffsetMilliseconds -= Self.dayMilliseconds }
+            cluster.expect(cluster[1].leaseMilliseconds < machine.unixMilliseconds + 60_000, "the lease has jumped")
+            cluster.ask(cluster[1], "SET key 3")
+        }
+    }
+
+    @Test("The lease of a single node falls again once its clock is corrected") func leaseFalls() {
+        simulate(Layout(regions: [1])) { cluster in
+            let node = cluster[1]
+            let soon = node.machine.unixMilliseconds + 60_000
+            node.machine.wallOffsetMilliseconds += Self.dayMilliseconds
+            cluster.wait(milliseconds: 5000) { node.leaseMilliseconds > soon ? nil : "the lease does not rise" }
+            node.machine.wallOffsetMilliseconds -= Self.dayMilliseconds
+            cluster.wait(milliseconds: 5000) { node.leaseMilliseconds < soon ? nil : "the lease does not fall" }
+        }
+    }
+
+    @Test("A clock that is set back stops nothing: timeouts, expiry and the log continue") func clockSetBack() {
+        simulate(Layout(regions: [1], fsync: "everysec")) { cluster in
+            cluster.ask(cluster[1], "SET before 1")
+            cluster[1].machine.wallOffsetMilliseconds -= 3_600_000
+            let taken = cluster.milliseconds {
+                cluster.expect("SET fleeting 1 PX 1", at: 1, gives: "OK")
+                cluster.expect("WAIT 1 100", at: 1, gives: "0")
+                cluster.expect("CLIENT PAUSE 200 ALL", at: 1, gives: "OK")
+                cluster.expect("GET before", at: 1, gives: "1")
+            }
+            cluster.expect(taken < 1000, "the timeouts take \(taken) ms")
+            cluster.wait(milliseconds: 10_000) {
+                cluster.ask(cluster[1], "DBSIZE").integer == 1 ? nil : "no key expires"
+            }
+            cluster.pass(milliseconds: 2000)
+            let logEnd = cluster.figure("a2_log_end", at: 1)
+            cluster.ask(cluster[1], "SET after 1")
+            cluster.wait(milliseconds: 3000) { cluster.figure("a2_log_end", at: 1) > logEnd ? nil : "INFO is stale" }
+        }
+    }
+
+    @Test("Nodes whose clocks are all set back keep replicating") func allSetBack() {
+        simulate(Layout(regions: [2])) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.ask(cluster[1], "SET before 1")
+            cluster.pass(milliseconds: 2000)
+            for node in cluster.nodes { node.machine.wallOffsetMilliseconds -= 3_600_000 }
+            for node in cluster.nodes { cluster.ask(node, "SET after:\(node.id) 1") }
+            cluster.awaitEqualData()
+        }
+    }
+}
