@@ -1,4 +1,5 @@
 /// Maps each record's number to its place in the file, so that compaction can move a record without finding its key.
+import A2Base
 import A2Keyspace
 
 struct RecordPlace: Equatable {
@@ -39,6 +40,9 @@ struct RecordTable {
     }
 
     mutating func move(_ id: ColdID, to place: RecordPlace) {
+        invariant(
+            place.offset % 8 == 0 && place.payloadBytes / 8 < 1 << Self.lengthBits,
+            "a record's place does not fit its word")
         self[word: id.rawValue] = UInt64(place.offset / 8) << Self.lengthBits | UInt64(place.payloadBytes / 8)
     }
 
@@ -46,6 +50,7 @@ struct RecordTable {
     mutating func takeNumber() -> ColdID {
         recordCount += 1
         if let id = firstUnused {
+            invariant(self[ColdID(rawValue: id)] == nil, "the number of a live record is given out again")
             let next = self[word: id] >> Self.lengthBits
             firstUnused = next == 0 ? nil : UInt32(next - 1)
             return ColdID(rawValue: id)

@@ -91,6 +91,9 @@ struct TierSpace {
     private mutating func countLive(_ change: Int, at offset: Int) {
         liveBytes += change
         segments[offset / segmentBytes].liveBytes += change
+        let segment = segments[offset / segmentBytes]
+        invariant(!segment.isFree, "a record of the tier lies in a free segment")
+        invariant(0...segment.usedBytes ~= segment.liveBytes, "a segment of the tier has miscounted its records")
     }
 
     private mutating func place(_ id: ColdID, _ payload: ByteView, checksum: UInt32) -> Bool {
@@ -118,6 +121,9 @@ struct TierSpace {
 
     private mutating func beginSegment() -> Int? {
         guard let index = freeSegments.popLast() else { return nil }
+        invariant(
+            segments[index].isFree && segments[index].liveBytes == 0 && segments[index].readerCount == 0,
+            "a segment of the tier is filled again while it is in use")
         segments[index] = Segment(isFree: false, generation: segments[index].generation &+ 1)
         openSegment = index
         return index
@@ -126,6 +132,8 @@ struct TierSpace {
     private mutating func closePiece() {
         guard let piece = openPiece.take(), let index = openSegment else { return }
         segments[index].usedBytes = Self.roundedUp(segments[index].usedBytes)
+        invariant(piece.offset % Self.pageBytes == 0, "a piece of the tier does not begin at a page")
+        invariant(piece.end <= (index + 1) * segmentBytes, "a piece of the tier ends in the next segment")
         unwritten.append(piece)
     }
 
@@ -141,11 +149,15 @@ struct TierSpace {
 
     /// Keeps the segment from being used again until `endReading`. Returns its generation.
     mutating func beginReading(at offset: Int) -> UInt32 {
+        invariant(!segments[offset / segmentBytes].isFree, "a free segment of the tier is read")
         segments[offset / segmentBytes].readerCount += 1
         return segments[offset / segmentBytes].generation
     }
 
-    mutating func endReading(at offset: Int) { segments[offset / segmentBytes].readerCount -= 1 }
+    mutating func endReading(at offset: Int) {
+        invariant(segments[offset / segmentBytes].readerCount > 0, "a read of the tier ends twice")
+        segments[offset / segmentBytes].readerCount -= 1
+    }
 
     // MARK: For the writer
 

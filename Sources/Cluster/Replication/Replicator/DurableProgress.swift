@@ -15,6 +15,7 @@ struct DurableProgress<Reading> {
     init(_ nothing: Reading) { latest = nothing }
 
     mutating func note(_ reading: Reading, at position: UInt64) {
+        invariant(position >= (waiting.last?.position ?? 0), "a reading is noted at an earlier position of the log")
         if waiting.last?.position == position {
             waiting[waiting.count - 1].reading = reading
             return

@@ -198,6 +198,8 @@ struct HeldFrames {
     private mutating func change(_ origin: Replica, by amount: Int) {
         if let index = counts.firstIndex(where: { $0.replica == origin }) {
             counts[index].count += amount
+            invariant(counts[index].count >= 0, "more held frames are removed than were inserted")
+            invariant(isEmpty == counts.allSatisfy { $0.count == 0 }, "the held frames and their bytes disagree")
         } else {
             counts.append((origin, amount))
         }

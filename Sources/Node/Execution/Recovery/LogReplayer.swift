@@ -238,6 +238,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         replay(.goesOn(as: latest))
         let sinceEpoch = UInt64(max(leaseMilliseconds - Stamp.epochMilliseconds, 0))
         forEachOwn {
+            invariant(partitions[$0].pointee.replica == latest, "a recovered partition writes under another replica id")
             partitions[$0].pointee.finishReplay(tick: sinceEpoch << Stamp.counterBits, &context.pointee)
             node.memory.report(partitions[$0])
         }

@@ -100,6 +100,8 @@ public final class IndexPart {
     }
 
     private func copy(_ range: Range<Int>) -> IndexPart {
+        invariant(current.count == numberCount - staleCount, "an index has miscounted its stale entries")
+        invariant(live.subtracting(current).isEmpty, "an index can find a former state of a key")
         let copy = IndexPart(schema, positions: range, seed: seed)
         let numbers = Renumbering(keeping: current.filter { range ~= Int(positionOfDocument[$0]) }, of: numberCount)
         if numbers.kept.isEmpty { return copy }
@@ -112,6 +114,8 @@ public final class IndexPart {
         copy.failed = numbers.apply(to: failed)
         copy.latestFailure = latestFailure
         copy.text.copy(text, numbers)
+        invariant(copy.staleCount == 0, "a key has two current numbers in an index")
+        invariant(copy.text.lengths.count == copy.numberCount, "a copy of a text index has lost documents")
         copy.fields = fields.map { former in
             var field = FieldIndex(tags: InvertedIndex(seed: seed))
             field.tags.copy(former.tags, numbers)
@@ -171,9 +175,11 @@ public final class IndexPart {
             latestFailure = Failure(key: key.array, reason: error.text)
         }
         text.append(texts, schema, stemmer)
+        invariant(text.lengths.count == numberCount, "the text index numbers its documents differently")
     }
 
     private func appendNumber(for key: ByteView, at position: Int, deadlineMilliseconds: Int64?) -> Int {
+        invariant(positions.contains(position), "a key is indexed in the part of other positions")
         remove(key)
         let number = numberCount
         let keyNumber = keys.insert(key)
@@ -270,6 +276,7 @@ public struct PartSlice {
     private var selection: DocumentSet?
 
     public init(_ part: IndexPart, from start: Int, where isVisible: ((ByteView) -> Bool)?) {
+        invariant(part.positions.contains(start), "a query resumes outside the part that it was given")
         self.part = part
         self.start = start
         if start > part.positions.lowerBound { selection = part.live.filter { part.positionOfDocument[$0] >= start } }

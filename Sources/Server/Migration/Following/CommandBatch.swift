@@ -49,6 +49,7 @@ struct CommandBatch {
             }
         } catch {
             entries.removeLast(entries.count - wholeCount)
+            invariant(entries.last?.isBoundary != false, "a batch of the source ends inside a transaction")
             return error == .incomplete || wholeCount > 0
         }
         return true
@@ -84,6 +85,9 @@ struct CommandBatch {
 
     /// `input` must begin with the bytes that were parsed. Stops when `body` returns false.
     func forEach(in input: ByteView, count: Int, _ body: (Entry, Arguments) -> Bool) {
+        invariant(
+            count == 0 || entries[count - 1].end <= input.count,
+            "a batch is applied to other input than it was parsed from")
         ranges.withUnsafeBufferPointer { ranges in
             withUnsafeTemporaryAllocation(of: CountedBlock.self, capacity: 1) { none in
                 guard let start = ranges.baseAddress, let noBlocks = none.baseAddress else { return }

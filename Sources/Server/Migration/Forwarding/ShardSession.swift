@@ -69,6 +69,8 @@ final class ShardSession {
         }
         link.flush()
         if let failure = link.failure { return .failed(failure, isFinal: false) }
+        invariant(
+            steps.isEmpty || link.isAwaitingReplies, "a session at the source waits for a setup that has been answered")
         return steps.isEmpty ? .ready : .pending
     }
 

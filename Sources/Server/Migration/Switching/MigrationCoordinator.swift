@@ -141,6 +141,7 @@ final class MigrationCoordinator {
         try record.wait(milliseconds: MigrationRecord.pauseMillisecondsMax) {
             try record.votes().obstacle ?? keyspaces.obstacle(to: wanted)
         }
+        invariant(run.isCancelled, "the cluster is about to accept writes while it still follows the source")
         try record.enter(.switched)
         outcome.warnings = source.warnings
         outcome.pauseMilliseconds = SystemClock.monotonicMilliseconds - start

@@ -3,6 +3,7 @@
 ///     decided → asking → confirming → opening → decided
 ///
 /// A node that has waited long enough skips the confirmation. A node that is barred from writing is decided at once.
+import A2Base
 import A2Execution
 
 struct WriteRecovery {
@@ -49,7 +50,7 @@ struct WriteRecovery {
     var isWhole: Bool { disk == .whole }
 
     mutating func ask(until deadline: Int64) {
-        assert(phase == .decided, "a node asks once, at its start")
+        invariant(phase == .decided, "a node asks twice for its earlier writes")
         phase = .asking
         deadlineMilliseconds = deadline
     }
@@ -59,7 +60,7 @@ struct WriteRecovery {
     }
 
     mutating func confirm() {
-        assert(phase == .asking, "the confirmation follows the first answers")
+        invariant(phase == .asking, "a node confirms answers that it has not asked for")
         phase = .confirming
     }
 
@@ -67,7 +68,7 @@ struct WriteRecovery {
     mutating func noteAnswers(areComplete: Bool) { isUnsure = !areComplete && (isUnsure || !isWhole) }
 
     mutating func prepareOpening() {
-        assert(isAsking, "the gate opens for a node that has asked")
+        invariant(isAsking, "a node accepts writes without having asked its peers")
         phase = .opening
     }
 
