@@ -13,12 +13,20 @@ public enum ProbeList {
     }
 
     /// Empty in a release build, which has no probes.
+    public static var reached: Set<String> {
+        #if DEBUG
+            Probes.reached
+        #else
+            []
+        #endif
+    }
+
+    /// Empty in a release build.
     public static func unreached() -> [String] {
         #if DEBUG
-            let reached = Probes.reached
-            return all().filter { !reached.contains($0) }
+            Set(all()).subtracting(reached).sorted()
         #else
-            return []
+            []
         #endif
     }
 

@@ -91,13 +91,13 @@ public struct ReplicationBounds: Equatable, Sendable {
     /// Unsent bytes of one link. A slower peer falls out of the backlog and must catch up.
     public var linkOutputBytesMax = 16 * 1024 * 1024
     /// How much of a partition's state is written at a time.
-    public var stateMessageBytesMax = 256 * 1024
+    public var stateMessageBytesMax = workLimit(256 * 1024, small: 512)
     /// Fewer frames are not worth waking a thread for.
-    public var framesPerLaneMin = 48
+    public var framesPerLaneMin = workLimit(48, small: 2)
     /// A smaller frame is merged in one step of a few milliseconds at most.
-    public var stagedFrameBytesMin = 32 * 1024
+    public var stagedFrameBytesMin = workLimit(32 * 1024, small: 256)
     /// Once a peer's flushes have removed this much in one turn, the next ones wait for a later turn.
-    public var flushedBytesPerTurnMax = 8 << 20
+    public var flushedBytesPerTurnMax = workLimit(8 << 20, small: 512)
 
     public init() {}
 

@@ -1,4 +1,5 @@
-/// Named marks on rare branches, so that a soak can list the branches that it has never taken.
+/// Named marks on rare branches and inside long operations. A simulation can strike a node at one, and a soak lists those
+/// that it has never reached.
 
 /// Does nothing in a release build. Write the call on one line, because tests find the names in the source text.
 @inline(always)
@@ -20,6 +21,7 @@ public func probe(_ name: StaticString) {
         static func record(_ name: StaticString) {
             let address = UInt(bitPattern: name.utf8Start)
             names.withLock { if $0[address] == nil { $0[address] = name.description } }
+            SimulationHooks.current?.onProbe(name)
         }
     }
 #endif

@@ -2,6 +2,10 @@
 import A2CIntrinsics
 
 open class SimulationHooks {
+    /// See `workLimit`.
+    public var hasSmallLimits = false
+    /// Gets the name of each `probe`, on the thread that has reached it.
+    public var onProbe: (StaticString) -> Void = { _ in }
     private let mutations: Mutations
     private let letOthersRun: () -> Void
     private var heldLocks: [UnsafeRawPointer] = []
@@ -33,6 +37,12 @@ open class SimulationHooks {
     func leave(lock: UnsafeRawPointer) { heldLocks.removeAll { $0 == lock } }
 
     fileprivate func flags(of type: ObjectIdentifier) -> UInt64 { mutations.flags[type] ?? 0 }
+}
+
+/// A size at which work is divided. A simulation may choose the small one, so that little data takes the paths of much.
+@inline(always)
+public func workLimit(_ usual: Int, small: Int) -> Int {
+    SimulationHooks.current?.hasSmallLimits == true ? small : usual
 }
 
 /// The rules that a simulated process leaves out, so that a test can show that each is needed.

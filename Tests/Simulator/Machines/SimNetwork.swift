@@ -13,6 +13,10 @@ public final class SimNetwork {
         public var bytesPerMillisecond: Int?
         /// The number of faults that block the path.
         public var cuts = 0
+        /// A lost segment is sent again after a timeout, and holds up those behind it.
+        public var lossPercent = 0
+        /// The number of faults that drop new connections, as a firewall does. Open ones continue.
+        public var dialBans = 0
         /// Whether the bytes are part of `SimScheduler.trace`.
         public var isTraced = true
     }
@@ -197,7 +201,7 @@ final class SimSocket: Pollable {
             if due > scheduler.nowNanoseconds {
                 return scheduler.after(nanoseconds: due - scheduler.nowNanoseconds, deliver)
             }
-            if path.cuts > 0 || network.machinesWithoutPower.contains(remote.machine) {
+            if isDropped(segment) {
                 let pause = Int64(scheduler.random.below(2 * Self.retransmissionMicroseconds)) * 1000
                 return scheduler.after(nanoseconds: pause, deliver)
             }
@@ -206,6 +210,12 @@ final class SimSocket: Pollable {
         }
         outgoing = []
         isDeliveryPlanned = false
+    }
+
+    private func isDropped(_ segment: Segment) -> Bool {
+        if case .connect = segment, path.dialBans > 0 { return true }
+        return path.cuts > 0 || network.machinesWithoutPower.contains(remote.machine)
+            || path.lossPercent > 0 && scheduler.random.below(100) < path.lossPercent
     }
 
     private func reachListener() {

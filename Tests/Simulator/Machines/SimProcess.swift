@@ -9,8 +9,9 @@ public final class SimMachine {
     public let number: Int
     public var disk: SimDisk
     public var coreCount = 1
-    /// Of each process that starts on it.
+    /// These two apply to the processes that start afterwards.
     public var environment: [String: String] = [:]
+    public var hasSmallLimits = false
     public var syncMicroseconds = 500
     /// A sync of a path with this prefix takes that much longer.
     public var slowSync: (path: String, microseconds: Int)?
@@ -44,6 +45,11 @@ public final class SimProcess: SystemCalls {
     public let environment: [String: String]
     /// Gets each write to standard output or error.
     public var onOutput: (String) -> Void = { _ in }
+    /// Runs on the thread that has reached the probe.
+    public var onProbe: (StaticString) -> Void {
+        get { hooks.onProbe }
+        set { hooks.onProbe = newValue }
+    }
     public var onExit: (Int32) -> Void = { _ in }
     let machine: SimMachine
     let scheduler: SimScheduler
@@ -65,6 +71,7 @@ public final class SimProcess: SystemCalls {
         environment = machine.environment
         scheduler = machine.network.scheduler
         signalEvent = SimEvent(scheduler)
+        hooks.hasSmallLimits = machine.hasSmallLimits
         machine.network.machinesWithoutPower.remove(machine.number)
         _ = startThread(name: "main", stackBytes: 8 << 20) { [self] in exit(main()) }
     }

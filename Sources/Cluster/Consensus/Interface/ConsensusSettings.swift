@@ -1,4 +1,5 @@
 /// The protocol's timing and sizes, and the faults that tests inject.
+import A2Base
 
 public struct ConsensusSettings: Sendable {
     public var heartbeatMilliseconds: Int64 = 100
@@ -14,14 +15,14 @@ public struct ConsensusSettings: Sendable {
     public var changeTimeoutMilliseconds: Int64 = 30_000
 
     /// The entries in one message, or in one order to the runner. A single entry may be larger.
-    public var messageBytes = 1 << 20
+    public var messageBytes = workLimit(1 << 20, small: 2 << 10)
     /// The entries that one follower has been sent and has not acknowledged.
-    public var windowBytes = 16 << 20
+    public var windowBytes = workLimit(16 << 20, small: 8 << 10)
     public var uncommittedBytes = 64 << 20
     /// The committed entries that stay in memory.
-    public var cacheBytes = 4 << 20
+    public var cacheBytes = workLimit(4 << 20, small: 4 << 10)
     /// A snapshot is taken when the log has grown by this much, and by the size of the last snapshot.
-    public var snapshotAfterBytes = 64 << 20
+    public var snapshotAfterBytes = workLimit(64 << 20, small: 32 << 10)
 
     public init() {}
 

@@ -237,6 +237,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     // MARK: Changing phases
 
     private func enter(_ next: Holding) {
+        probe("a move enters its next phase")
         if !next.unconfirmed.isEmpty, replicator.announcing.pausedFences == nil { pause() }
         let cut = replicator.stability.cut
         let former = holdings.logged

@@ -12,8 +12,8 @@ import A2PeerWire
 
 final class LogCatchUp {
     /// The size of one read, and of one message.
-    static let chunkBytes = 1024 * 1024
-    private static let messageBytesMax = 64 * 1024
+    static var chunkBytes: Int { workLimit(1024 * 1024, small: 16 << 10) }
+    private static var messageBytesMax: Int { workLimit(64 * 1024, small: 2 << 10) }
 
     private unowned let network: PeerNetwork
     private let startedMilliseconds: Int64
@@ -103,6 +103,8 @@ final class LogCatchUp {
                 link.sending.filter.apply(to: &frames, from: 0)
                 read = LogChunk(frames: frames.array, next: read.next)
             }
+            invariant(chunk == nil, "a read of the log replaces frames that are not sent yet")
+            invariant(read.next >= next, "a catch-up moves backwards in the log")
             chunk = read
             next = read.next
             if read.frames.isEmpty {

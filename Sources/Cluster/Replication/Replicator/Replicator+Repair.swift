@@ -152,6 +152,7 @@ extension Replicator {
             network.counters.framesAhead &+= 1
             return postpone(request, link, now)
         case .joined(let keysChanged):
+            probe("a resync has merged a partition")
             if executor.versions(partition)[replica] > ownBefore { recovery.noteComeBack() }
             if let source { noteBase(partition, phase: source.phase, floor: source.floor) }
             network.counters.statesJoined &+= 1

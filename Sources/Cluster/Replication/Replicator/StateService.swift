@@ -47,6 +47,7 @@ struct StateService {
             &link.sending.exports[0].export, partition, includesHead: !link.sending.exports[0].hasHead,
             bytesMax: network.settings.bounds.stateMessageBytesMax, into: output)
         link.sending.exports[0].hasHead = true
+        if !isDone { probe("a state is sent in several messages") }
         output.pointee.endState(mark, isLast: isDone)
         link.sending.stateEnd = link.bulk.end
         link.bulk.tellsUpTo = network.node.backlog.end

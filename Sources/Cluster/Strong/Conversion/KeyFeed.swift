@@ -60,7 +60,7 @@ public final class KeyFeed {
     private var batch = CopyBatch()
     private var batchBytes = 0
 
-    private static let batchBytesMax = 1 << 20
+    private static var batchBytesMax: Int { workLimit(1 << 20, small: 4 << 10) }
     /// A bucket counts toward a batch even if it has no wanted key, which bounds the time for one.
     private static let bucketCostBytes = 32
 

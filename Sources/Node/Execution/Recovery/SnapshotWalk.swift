@@ -65,7 +65,7 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
     private let bucketsMax: Int
     private let clusterID: ClusterID?
 
-    public init(_ node: Node, locking: Locking, bucketsMax: Int = 256) {
+    public init(_ node: Node, locking: Locking, bucketsMax: Int = workLimit(256, small: 1)) {
         partitions = node.partitions
         clusterID = node.cluster.withLock { $0.clusterID }
         self.locking = locking

@@ -67,6 +67,7 @@ struct MigrationRecord {
             migration?.step = Entropy.seed | 1
             migration?.barrier = barrier
         }
+        probe("a migration has entered a phase that is not durable yet")
         let position = host.node.backlog.end
         host.keyspaces.requestSync()
         try wait { host.isDurable(position) ? nil : "this node waits for its disk" }

@@ -54,7 +54,7 @@ final class LogPump: @unchecked Sendable {
     private var isFinished = false
     var counts = PersistenceReport()
 
-    private static let batchBytesMax = 1 << 20
+    private static var batchBytesMax: Int { workLimit(1 << 20, small: 4 << 10) }
     /// The retry interval for a batch that found the disk full.
     private static let roomlessMilliseconds: Int64 = 50
 

@@ -197,6 +197,7 @@ final class SnapshotThread {
                 yieldIfDue()
             }
             try writer.end(partition: partition)
+            probe("a snapshot has written a partition")
         }
         if walk.isOutdated(origin) { return try write(now) }
         guard let end = waitForDisk() else { return nil }
@@ -209,6 +210,7 @@ final class SnapshotThread {
             bytes: UInt64(byteCount),
             keys: UInt64(digest.keys))
         facts.uncompressedBytes = UInt64(writer.uncompressedBytes)
+        probe("a snapshot is complete, but not in the manifest")
         try store.keep(facts, durablePosition: log.durableEnd.load(ordering: .acquiring))
         postponeNext()
         log.mailbox.post(.servePeersFrom(store.kept.logStart(ofNewest: settings.integer(.snapshotKeep))))

@@ -163,6 +163,7 @@ final class Store: Sendable {
             start: found.start.from, origin: origin, replica: replica,
             leaseMilliseconds: ServerFaults.ignoresLease.isInjected ? 0 : Int64(identity.leaseUnixMilliseconds))
         let load = try loader.load(threads: Thread.coreCount, nowMilliseconds: SystemClock.wallMilliseconds)
+        probe("a recovery has read the log, and written nothing")
         shared.node.switchReplica(as: replica)
         shared.node.cluster.holdings.resume(Holding(of: shared.node.partitions))
         do throws(StorageError) {
@@ -172,6 +173,7 @@ final class Store: Sendable {
         } catch {
             throw .storage(error)
         }
+        probe("a recovery has begun its new log")
         // The new log does not continue any snapshot, so the next start would need another repair.
         if found.start.isIncomplete { shared.log?.snapshots.ask() }
         if found.log.repair == nil, isAsLeft { notePlaces(found.log, shared.node.backlog) }

@@ -3,7 +3,7 @@ import A2OS
 import A2Options
 
 public struct Launch: Sendable {
-    public let settings: Settings
+    public internal(set) var settings: Settings
     /// Warnings about ignored option names, to be logged.
     public let warnings: [String]
     /// Notes on what the options of earlier systems mean to a2, to be logged.

@@ -74,6 +74,7 @@ final class Converter {
         } else {
             host.warn("keyspace \(definition.name) has not \(verb) its keys, because \(outcome.failure)")
         }
+        probe("a member has learned how a conversion ends")
         record(outcome)
         guard !outcome.isCleanedUp, faults.contains(.skipsCleanup) || cleanUp() else { return }
         outcome.isCleanedUp = true
@@ -171,6 +172,7 @@ final class Converter {
         guard state.phase == .copying || report.stage == .frozen && hasPassed(answer.barrier, in: copied) else {
             return
         }
+        probe("an adoption copies keys")
         report.batch = keys.next(includesChanges: true, nowMilliseconds: SystemClock.wallMilliseconds, visit: visit)
         fail(report.batch.failure)
         guard report.batch.isDrained else { return }
@@ -226,6 +228,7 @@ final class Converter {
         }
         if !waitBriefly(until: { mayWrite }) { fail("writes wait for the disk") }
         guard report.failure.isEmpty else { return [] }
+        probe("a release writes keys")
         node.backlog.log?.reserve(latest)
         var missing: [[UInt8]] = []
         for copy in batch.copies {
@@ -242,6 +245,7 @@ final class Converter {
     }
 
     private func reportFrozen() {
+        probe("a conversion has frozen a member")
         let last = versions
         guard sync() else { return }
         report.versions = last
