@@ -55,7 +55,7 @@ let modules: [Module] = [
     .swift("Node/KeyCommands", .pure, .hot, uses: ["Commands", "CIntrinsics", "CXXHash"], isOptimizedInTests: false),
     .swift(
         "Node/CollectionCommands", .pure, .hot, uses: ["Commands", "CIntrinsics", "CXXHash"], isOptimizedInTests: false),
-    .swift("Node/AdminCommands", .pure, .cold, uses: ["Commands"]),
+    .swift("Node/AdminCommands", .pure, .hot, uses: ["Commands"], isOptimizedInTests: false),
     .swift("Node/AllCommands", .pure, .cold, uses: ["KeyCommands", "CollectionCommands", "AdminCommands"]),
     .swift("Node/Execution", .pure, .hot, uses: ["Commands", "CLua"]),
 

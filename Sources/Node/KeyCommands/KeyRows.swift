@@ -6,6 +6,5 @@ public let keyRows: [[Command]] = [
     counterCommands, lcsCommands, bitmapCommands, bitfieldCommands, hyperLogLogCommands, keyCommands, sortCommands,
     expiryCommands, payloadCommands, migrateCommands, scanCommands, walkCommands, transactionCommands, scriptCommands,
     functionCommands, quotaCommands, spendingCommands, documentCommands, documentReadingCommands, documentEditCommands,
-    indexCommands, queryCommands, connectionCommands, clientCommands, memoryCommands, debugCommands, a2Commands,
-    tokenCommands, digestCommands, clusterCommands, versionCommands,
+    indexCommands, queryCommands, connectionCommands, clientCommands, tokenCommands, versionCommands,
 ]

@@ -108,13 +108,13 @@ public struct Invocation: ~Copyable {
     public func announce(_ announcement: Announcement) { context.pointee.announcements.append(announcement) }
 
     /// Emits a keyspace notification for the key at an argument index.
-    @inline(__always)
+    @inline(always)
     public func notify(_ kind: KeyEvents, _ event: StaticString, at index: Int = 1) {
         if !context.pointee.audience.events.isEmpty { notifyNow(kind, event, index) }
     }
 
-    @inline(never)
-    private func notifyNow(_ kind: KeyEvents, _ event: StaticString, _ index: Int) {
+    @usableFromInline @inline(never)
+    func notifyNow(_ kind: KeyEvents, _ event: StaticString, _ index: Int) {
         context.pointee.notify(kind, event: event, database: session.database, key: arguments[index])
     }
 
@@ -127,7 +127,7 @@ public struct Invocation: ~Copyable {
     }
 
     /// A handle for the key at an argument index, in the session's database.
-    @inline(__always)
+    @inline(always)
     public func key(_ index: Int) -> KeyHandle {
         if index == command.pointee.firstKey, firstKeyPartition >= 0 {
             return KeyHandle(
@@ -156,7 +156,7 @@ public struct Invocation: ~Copyable {
     public var orderedNames: OrderedNames { partitions[0].pointee.orderedNames(database: session.database) }
 
     /// Visits every `step`th argument as a key, in order. Prefetches sixteen keys at a time to overlap cache misses.
-    @inline(__always)
+    @inline(always)
     public func forEachKey<Failure: Error>(
         step: Int = 1, _ body: (_ index: Int, _ key: KeyHandle) throws(Failure) -> Void
     ) throws(Failure) {

@@ -12,10 +12,12 @@ public let storeConflict: StaticString =
 
 extension Invocation {
     /// Looks up a collection for reading and counts a hit or a miss; nil if the key is missing.
+    @inline(always)
     public func collection(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
         try collection(of: key(index), type)
     }
 
+    @inline(always)
     public func collection(of key: KeyHandle, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
         switch key.readCollection(type) {
         case .missing: return nil
@@ -25,6 +27,7 @@ extension Invocation {
     }
 
     /// The collection that a command changes; nil where there is none.
+    @inline(always)
     public func collectionToChange(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
         switch key(index).changeCollection(type) {
         case .missing: return nil
@@ -34,13 +37,14 @@ extension Invocation {
     }
 
     /// Looks up or creates a collection to add elements to. A new one becomes visible with its first element.
+    @inline(always)
     public func collectionToFill(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle {
         try collectionToFill(of: key(index), type)
     }
 
     /// Peers, snapshots and digests hash the key name once per element. This bounds the work that one small request can
     /// cause them.
-    @inline(__always)
+    @inline(always)
     public func requireShortName(at index: Int, writes: @autoclosure () -> Int) throws(CommandError) {
         let nameBytes = arguments[index].count
         if nameBytes > 1024, writes() > max((1 << 30) / nameBytes, 1) {
@@ -48,6 +52,7 @@ extension Invocation {
         }
     }
 
+    @inline(always)
     public func collectionToFill(of key: KeyHandle, _ type: ValueType) throws(CommandError) -> CollectionHandle {
         guard let collection = key.makeCollection(type) else { throw .wrongType }
         return collection

@@ -10,7 +10,7 @@ import A2RESP
 
 extension Invocation {
     /// Replies with a value as a bulk string.
-    @inline(__always)
+    @inline(always)
     public func replyValue(_ key: KeyHandle, _ value: StringValue) throws(CommandError) {
         if case .wrongType = value { throw .wrongType }
         replyValue(value)
