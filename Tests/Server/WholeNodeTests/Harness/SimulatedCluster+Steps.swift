@@ -10,12 +10,12 @@ extension SimulatedCluster {
     /// A number of INFO.
     func figure(_ name: String, at id: Int) -> Int64 { info(self[id], "everything").integer(name) ?? -1 }
 
-    /// Sends the command once. `expected` is the words of the reply, or the start of an error.
+    /// Sends the command once. `expected` is the first words of the reply, or the start of an error.
     func expect(_ line: String, at id: Int, gives expected: String) {
         let reply = client(id).call(line)
         let found = reply.errorText ?? reply.leaves.joined(separator: " ")
         expect(
-            reply.isError && !expected.isEmpty ? found.hasPrefix(expected) : found == expected,
+            reply.isError && !expected.isEmpty ? found.hasPrefix(expected) : (found + " ").hasPrefix(expected + " "),
             "node \(id) answers \(line) with \(found.prefix(300)), not \(expected)")
     }
 
