@@ -38,7 +38,7 @@ public final class KeyspaceDestination: RemoteDestination {
 
     /// The writes of a client that sends and disconnects at once still run, as in Redis. Those that are this old do not.
     private static let slowMilliseconds: Int64 = 1000
-    private static let notStarted = CommandError.fixed("ERR the connection was closed before the command started")
+    private static let notStarted = CommandError.fixed("TRYAGAIN the connection was closed before the command started")
 
     /// `leaseMilliseconds` is later than any time at which an earlier process of this node ran.
     public init(node: Node, loop: Int, leaseMilliseconds: Int64) {

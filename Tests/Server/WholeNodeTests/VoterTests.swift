@@ -35,6 +35,24 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A command that has not started when its node stops may be sent again") func stoppedBeforeStart() {
+        simulate(Layout(hasKeyspace: true, options: ["strong-timeout=20000"])) { cluster in
+            cluster.ask(cluster[2], "A2.KEYSPACE OWNER s 2")
+            for id in [2, 3] { cluster.ask(cluster[id], "A2.LINK 1 BLOCK") }
+            cluster.pass(milliseconds: 100)
+            let join = cluster.concurrently { cluster.expect("INCR s:count", at: 1, gives: "TRYAGAIN the connection") }
+            cluster.pass(milliseconds: 1100)
+            // The owner gets the cancellation, and never the command.
+            cluster.concurrently {
+                cluster.pass(milliseconds: 20)
+                for id in [2, 3] { cluster.ask(cluster[id], "A2.LINK 1 UP") }
+            }
+            cluster.stop(cluster[1])
+            join()
+            cluster.expect("EXISTS s:count", at: 2, gives: "0")
+        }
+    }
+
     @Test("A voter whose folder is lost or damaged is replaced, and a leaving owner hands over first")
     func replacement() {
         simulate(layout) { cluster in
