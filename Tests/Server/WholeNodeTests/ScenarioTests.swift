@@ -13,7 +13,10 @@ import Testing
         let scenario = Scenario(
             layout: Layout(regions: [4], copies: 3, hasKeyspace: true),
             clients: [.linearizable, .sessions(.spread), .ledger, .quorum, .queue(.spread)],
-            faults: [[.reweigh, .powerLoss], [.expel], [.blackout]])
+            faults: [
+                [Incident(.reweigh, at: .node(1)), Incident(.powerLoss, at: .node(2))],
+                [Incident(.expel, at: .node(3))], [Incident(.blackout, at: .node(1))],
+            ])
         for seed in Search.seeds(count: 1) {
             let outcome = scenario.run(seed: seed)
             #expect(outcome.failure == nil, "A2_SEED=\(seed)")
@@ -26,13 +29,16 @@ import Testing
         let scenario = Scenario(
             layout: Layout(regions: [4], copies: 3, hasKeyspace: true, spills: true),
             clients: [.linearizable, .sessions(.spread), .ledger, .quorum, .queue(.spread), .search(.spread)],
-            faults: [[.reweigh, .powerLoss], [.blackout]])
+            faults: [
+                [Incident(.reweigh, at: .node(2)), Incident(.powerLoss, at: .node(1))],
+                [Incident(.blackout, at: .node(1))],
+            ])
         for seed in Search.seeds(count: 1) { #expect(scenario.run(seed: seed).failure == nil, "A2_SEED=\(seed)") }
     }
 
     @Test("Random scenarios keep the guarantees")
     func random() {
-        for seed in Search.seeds(count: 3) { Self.runRandomScenario(seed: seed) }
+        for seed in Search.seeds(count: 3) { _ = Self.runRandomScenario(seed: seed) }
     }
 
     /// Faults of earlier releases. A2_SIM_MUTATION puts one back, to show how soon random scenarios find it.
@@ -44,14 +50,60 @@ import Testing
         "lease": Mutations().adding(ServerFaults.leaseFollowsAnyClock),
     ]
 
-    static func runRandomScenario(seed: UInt64) {
-        let scenario = Scenario(randomFrom: seed)
+    private static var mutations: Mutations {
         let name = TestEnvironment.variable("A2_SIM_MUTATION")
         let mutations = name.flatMap { formerFaults[$0] }
         #expect(name == nil || mutations != nil, "A2_SIM_MUTATION must be one of \(formerFaults.keys.sorted())")
-        guard let failure = scenario.run(seed: seed, mutations: mutations ?? Mutations()).failure else { return }
-        Issue.record(
-            "\(failure); \(scenario.description); replay: A2_SEED=\(seed) swift test --filter ScenarioTests/random")
+        return mutations ?? Mutations()
+    }
+
+    static func runRandomScenario(seed: UInt64) -> SimulatedCluster.Outcome {
+        let scenario = Scenario(randomFrom: seed)
+        let outcome = scenario.run(seed: seed, mutations: mutations)
+        if let failure = outcome.failure {
+            let replay = "A2_SEED=\(seed) swift test --filter ScenarioTests/"
+            Issue.record("\(failure)\n\(scenario)\nreplay: \(replay)random\nreduce: \(replay)shrink")
+        }
+        return outcome
+    }
+
+    @Test(
+        "The scenario of A2_SEED is printed without the parts that its failure does not need",
+        .enabled(if: Search.seed != nil))
+    func shrink() {
+        /// Numbers and quoted commands differ from run to run.
+        func symptom(_ scenario: Scenario, _ seed: UInt64) -> String? {
+            scenario.run(seed: seed, mutations: Self.mutations).failure.map {
+                String($0.prefix { $0 != "[" }.filter(\.isLetter).prefix(40))
+            }
+        }
+        let seed = Search.seed ?? 0
+        let scenario = Scenario(randomFrom: seed)
+        guard let wanted = symptom(scenario, seed) else { return }
+        let smallest = scenario.shrunk(seed: seed) { symptom($0, $1) == wanted }
+        Issue.record("\(smallest.scenario).run(seed: \(smallest.seed))")
+    }
+
+    @Test("Shrinking keeps only what a failure needs") func shrinking() {
+        let kill = Incident(.kill, at: .probe)
+        let scenario = Scenario(
+            layout: Layout(copies: 2, spills: true, hasSmallLimits: true),
+            clients: [.ledger, .accounts(.spread), .bulk],
+            faults: [[Incident(.pause, at: .node(1))], [Incident(.join, at: .node(2)), kill], [kill]])
+        let smallest = scenario.shrunk(seed: 7) { scenario, seed in
+            seed > 7 && scenario.layout.spills && scenario.clients.contains(.accounts(.spread))
+                && scenario.faults.joined().contains { $0.fault == .join }
+        }
+        let source = """
+            Scenario(
+                layout: Layout(copies: 2, spills: true),
+                clients: [.accounts(.spread)],
+                faults: [
+                    [Incident(.join, at: .node(2), milliseconds: 3000)],
+                ], thinkMilliseconds: 100)
+            """
+        #expect(smallest.scenario.description == source)
+        #expect(smallest.seed == 8)
     }
 
     @Test("Seeds differ in their traces")

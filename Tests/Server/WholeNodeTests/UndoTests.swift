@@ -64,18 +64,13 @@ private final class History {
         for (moment, source) in moments.flatMap({ moment in sources.map { (moment, $0) } }) {
             cluster.ask(target, "FLUSHALL")
             let line = "restore /data --until \(moment.unixMilliseconds) --into \(target.machine.host):6379"
-            let tool = SimProcess(on: source.machine) {
-                (try? ParsedArguments(.snapshot, line.words)).map(SnapshotMain.run) ?? ExitStatus.usage
-            }
-            var output = ""
-            tool.onOutput = { output += $0 }
-            cluster.wait { tool.state == .running ? "the tool does not end" : nil }
+            let (isSuccess, output) = cluster.run(.snapshot, line, on: source, main: SnapshotMain.run)
             // A state has no times, so the tool refuses a moment for which the node got writes that way.
             if output.contains("arrived by state transfer") {
                 refusalCount += 1
                 continue
             }
-            cluster.expect(tool.state == .exited(status: 0), "on node \(source.id), \(line): \(output)")
+            cluster.expect(isSuccess, "on node \(source.id), \(line): \(output)")
             cluster.expect("GET count", at: target.id, gives: "\(moment.count)")
             let shown = cluster.ask(target, Self.readings).map(\.leaves)
             cluster.expect(shown == moment.shown, "node \(source.id) restores \(shown), not \(moment.shown)")

@@ -11,22 +11,29 @@ import Testing
         let end = SystemClock.monotonicMilliseconds + Int64((Search.seconds ?? 0) * 1000)
         let first = Search.seed ?? 1000
         var next = first
-        var unreached = Set(ProbeList.all())
+        var reached: Set<String> = []
+        var combined: Set<String> = []
+        var simulatedMilliseconds: Int64 = 0
         while SystemClock.monotonicMilliseconds < end {
             let result = await #expect(
                 processExitsWith: .success, observing: [\.standardOutputContent], "A2_SEED=\(next)"
             ) { [seed = next as UInt64] in
-                ScenarioTests.runRandomScenario(seed: seed)
-                for name in ProbeList.unreached() { print(name) }
+                print(ScenarioTests.runRandomScenario(seed: seed).simulatedMilliseconds)
+                for name in ProbeList.reached { print(name) }
             }
             if let result, result.exitStatus == .exitCode(0) {
-                let output = String(decoding: result.standardOutputContent, as: UTF8.self)
-                unreached.formIntersection(output.split(separator: "\n").map(String.init))
+                let lines = String(decoding: result.standardOutputContent, as: UTF8.self).split(separator: "\n")
+                simulatedMilliseconds += lines.first.flatMap { Int64($0) } ?? 0
+                reached.formUnion(lines.dropFirst().map(String.init))
+                combined.formUnion(Scenario(randomFrom: next).featurePairs)
             }
             next += 1
         }
-        print("seeds \(first)..<\(next) of whole nodes were judged")
+        print(
+            "seeds \(first)..<\(next) of whole nodes were judged, in \(simulatedMilliseconds / 1000) simulated seconds")
         // The soak of the single modules may be running in this process.
-        for name in unreached.intersection(ProbeList.unreached()).sorted() { print("never reached: \(name)") }
+        for name in ProbeList.unreached() where !reached.contains(name) { print("never reached: \(name)") }
+        let possible = Set((0..<3000).flatMap { Scenario(randomFrom: $0).featurePairs })
+        for pair in possible.subtracting(combined).sorted() { print("never combined: \(pair)") }
     }
 }

@@ -100,7 +100,8 @@ public final class SimProcess: SystemCalls {
         for thread in threads { thread.destroy() }
         for descriptor in pollables.keys.sorted() { _ = close(descriptor) }
         for (base, bytes) in mappedBytes { munmap(base, bytes) }
-        machine.disk.kill()
+        // Other processes may run on the machine.
+        for (file, _) in exchange(&files, with: [:]).values { machine.disk.close(file) }
     }
 
     /// The machine falls silent until its next process starts.

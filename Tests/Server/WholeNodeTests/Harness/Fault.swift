@@ -19,28 +19,63 @@ enum Fault: CaseIterable, Sendable {
     case replace
     /// A machine is lost for good, and nobody expels its node.
     case lose
-    case brokenLink, resetConnections, slowLink, stalledDisk, fullDisk
-    /// A clock is wrong by seconds, or by a day.
-    case clockStep, clockLeap
+    case brokenLink, resetConnections, slowLink, lossyLink, narrowLink
+    /// The node's connections break, and no peer can open a new one to it.
+    case undialable
+    case stalledDisk, slowDisk, fullDisk
+    /// A clock is wrong by seconds, a day ahead, or an hour behind.
+    case clockStep, clockLeap, clockBehind
+    /// See `SimulatedCluster+Operations`.
+    case flush, undo, setting, rotation, upgrade
 
-    static let orderly: [Fault] = [.restart, .snapshot, .changeOwner, .reweigh, .join, .leave]
+    static let orderly: [Fault] = [.restart, .snapshot, .changeOwner, .reweigh, .join, .leave] + operations
+    static let operations: [Fault] = [.flush, .undo, .setting, .rotation, .upgrade]
+    static let clocks: [Fault] = [.clockStep, .clockLeap, .clockBehind]
     /// These may happen during another fault.
     static let transient = allCases.filter {
-        ![.reweigh, .join, .leave, .interruptedLeave, .expel, .replace, .lose, .blackout].contains($0)
+        !orderly.contains($0) && ![.interruptedLeave, .expel, .replace, .lose, .blackout].contains($0)
     }
+    /// These may happen at a probe.
+    static let strikes: [Fault] = [.kill, .powerLoss, .restart, .pause, .isolation]
+}
+
+/// A fault with its node and its length.
+struct Incident: Sendable, CustomStringConvertible {
+    enum Target: Equatable, Sendable {
+        /// If the node cannot take this fault, another one does.
+        case node(Int)
+        /// A node that reaches a probe during the other incidents of the group, at that point. The seed chooses the probe.
+        case probe
+    }
+
+    let fault: Fault
+    let target: Target
+    let milliseconds: Int
+
+    static let usualMilliseconds = [50, 500, 1500, 3000, 6000, 15_000]
+
+    init(_ fault: Fault, at target: Target, milliseconds: Int = 3000) {
+        self.fault = fault
+        self.target = target
+        self.milliseconds = milliseconds
+    }
+
+    /// As Swift source.
+    var description: String { "Incident(.\(fault), at: .\(target), milliseconds: \(milliseconds))" }
 }
 
 extension SimulatedCluster {
     func inject(_ fault: Fault) {
+        inject(fault, node: pick(members).id, milliseconds: pick(Incident.usualMilliseconds))
+    }
+
+    func inject(_ fault: Fault, node wanted: Int, milliseconds: Int) {
         let free = members.filter {
             !$0.isBusy && (fault != .lose || $0.region == 0)
                 && (![.leave, .interruptedLeave, .expel].contains(fault) || isDispensable($0))
         }
         guard !free.isEmpty else { return }
-        // Some faults do their harm only at the next start of the same node.
-        let node = free.first { $0 === lastVictim && random(below: 2) == 0 } ?? pick(free)
-        lastVictim = node
-        let milliseconds = pick([50, 500, 1500, 3000, 6000, 15_000])
+        let node = free.first { $0.id == wanted } ?? free[wanted % free.count]
         note("\(fault) of node \(node.id), \(milliseconds) ms")
         node.isBusy = true
         defer { node.isBusy = false }
@@ -61,9 +96,50 @@ extension SimulatedCluster {
         case .blackout: crash(members, losesPower: true) { pass(milliseconds: 100) }
         case .pause: pause(node) { pass(milliseconds: milliseconds) }
         case .isolation: isolate(node) { pass(milliseconds: milliseconds) }
-        case .brokenLink, .resetConnections, .slowLink: disturbLink(of: node, with: fault, milliseconds: milliseconds)
-        case .stalledDisk, .fullDisk, .clockStep, .clockLeap:
+        case .brokenLink, .resetConnections, .slowLink, .lossyLink, .narrowLink:
+            disturbLink(of: node, with: fault, milliseconds: milliseconds)
+        case .undialable: banDials(to: node, milliseconds: milliseconds)
+        case .stalledDisk, .slowDisk, .fullDisk, .clockStep, .clockLeap, .clockBehind:
             disturbMachine(of: node, with: fault, milliseconds: milliseconds)
+        case .flush: flush(at: node)
+        case .undo: undoDeletion(at: node)
+        case .setting: changeSetting(at: node)
+        case .rotation: rotateSecret(at: node)
+        case .upgrade: client(node.id).call("A2.UPGRADE 3")
+        }
+    }
+
+    /// Stops some node at some probe while `isArmed`, and lets the fault happen there.
+    func strike(with fault: Fault, milliseconds: Int, while isArmed: () -> Bool) {
+        var hitsLeft: [String: Int] = [:]
+        var caught: (node: SimulatedNode, process: SimProcess)?
+        onProbe = { [self] node, name in
+            guard node.isMember, !node.isAskedToStop, let process = node.process else { return }
+            let left = hitsLeft[name] ?? pick([0, random(below: 8), random(below: 256), .max, .max])
+            hitsLeft[name] = left - 1
+            guard left == 0 else { return }
+            note("\(fault) of node \(node.id) at the probe \"\(name)\"")
+            onProbe = nil
+            caught = (node, process)
+            process.setPaused(true)
+            process.sleep(microseconds: 0)
+        }
+        while caught == nil, isArmed() { pass(milliseconds: 5) }
+        onProbe = nil
+        guard let (node, process) = caught, process.state == .running else { return }
+        disturbing(.widespread, stopped: [node]) {
+            // Another incident may be working on the node, so it must never find the process missing.
+            if [.kill, .powerLoss].contains(fault), node.isMember, !node.isAskedToStop {
+                end(node, losesPower: fault == .powerLoss)
+                start(node)
+            }
+            if fault == .pause { pass(milliseconds: milliseconds) }
+            process.setPaused(false)
+            if fault == .isolation { cutting(paths(node)) { pass(milliseconds: milliseconds) } }
+            if fault == .restart, node.isMember, !node.isBusy { inject(.restart, node: node.id, milliseconds: 0) }
+            wait {
+                node.isMember ? client(node.id).call("A2.READY").errorText.map { "node \(node.id) says \($0)" } : nil
+            }
         }
     }
 
@@ -107,12 +183,16 @@ extension SimulatedCluster {
 
     func crash(_ nodes: [SimulatedNode], losesPower: Bool, meanwhile: () -> Void = {}) {
         disturbing(nodes.count == 1 ? .singleNode : .widespread, stopped: nodes) {
-            for node in nodes { if losesPower { node.process?.losePower() } else { node.process?.kill() } }
-            if layout.fsync != "always" { guarantees.lossMilliseconds.append(nowMilliseconds) }
+            for node in nodes { end(node, losesPower: losesPower) }
             meanwhile()
             for node in nodes { start(node) }
             awaitReady(nodes)
         }
+    }
+
+    private func end(_ node: SimulatedNode, losesPower: Bool) {
+        if losesPower { node.process?.losePower() } else { node.process?.kill() }
+        if layout.fsync != "always" { guarantees.lossMilliseconds.append(nowMilliseconds) }
     }
 
     func pause(_ node: SimulatedNode, meanwhile: () -> Void) {
@@ -148,8 +228,7 @@ extension SimulatedCluster {
         disturbing(losesPower ? .singleNode : .orderly, stopped: [node]) {
             ask(node, "A2.LEAVE")
             if losesPower {
-                node.process?.losePower()
-                if layout.fsync != "always" { guarantees.lossMilliseconds.append(nowMilliseconds) }
+                end(node, losesPower: true)
                 start(node)
             }
             awaitDeparture(of: node)
@@ -233,6 +312,19 @@ extension SimulatedCluster {
                 for path in affected { path.delayMicroseconds += delay }
                 pass(milliseconds: milliseconds)
                 for path in affected { path.delayMicroseconds -= delay }
+            case .lossyLink, .narrowLink:
+                for path in affected {
+                    if fault == .lossyLink {
+                        path.lossPercent = pick([2, 30])
+                    } else {
+                        path.bytesPerMillisecond = pick([2, 50])
+                    }
+                }
+                pass(milliseconds: milliseconds)
+                for path in affected {
+                    path.lossPercent = 0
+                    path.bytesPerMillisecond = nil
+                }
             default:
                 for _ in 0..<8 {
                     network.resetConnections(between: node.id, and: other.id, percent: 60)
@@ -242,23 +334,38 @@ extension SimulatedCluster {
         }
     }
 
+    private func banDials(to node: SimulatedNode, milliseconds: Int) {
+        let others = nodes.filter { $0 !== node }
+        disturbing(.widespread) {
+            for other in others {
+                network.path(from: other.id, to: node.id).dialBans += 1
+                network.resetConnections(between: other.id, and: node.id)
+            }
+            pass(milliseconds: milliseconds)
+            for other in others { network.path(from: other.id, to: node.id).dialBans -= 1 }
+        }
+    }
+
     /// A node that still sends heartbeats stays a home and an owner, so the clients of all nodes may suffer.
     private func disturbMachine(of node: SimulatedNode, with fault: Fault, milliseconds: Int) {
         let machine = node.machine
         let offset = machine.wallOffsetMilliseconds
-        disturbing(.widespread, stopped: [node]) {
+        // Of two nodes that disagree, the one whose clock is ahead stops writing.
+        disturbing(.widespread, stopped: fault == .clockBehind && members.count < 3 ? members : [node]) {
             switch fault {
             case .stalledDisk: machine.stalledPath = "/"
+            case .slowDisk: machine.slowSync = ("/", pick([100_000, 1_500_000]))
             case .fullDisk:
                 expectedErrors += ["No space left", "the disk is full"]
                 machine.disk.capacityBytes = machine.disk.usedBytes
-            case .clockLeap where members.count > 1:
+            case .clockLeap where members.count > 1, .clockBehind:
                 expectedErrors.append("clock")
-                machine.wallOffsetMilliseconds += 86_400_000
+                machine.wallOffsetMilliseconds += fault == .clockLeap ? 86_400_000 : -3_600_000
             default: machine.wallOffsetMilliseconds += Int64(random(below: 6001)) - 3000
             }
             pass(milliseconds: milliseconds)
             machine.stalledPath = nil
+            machine.slowSync = nil
             machine.disk.capacityBytes = .max
             machine.wallOffsetMilliseconds = offset
         }

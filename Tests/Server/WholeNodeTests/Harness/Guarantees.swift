@@ -7,6 +7,8 @@ enum Service: Sendable {
     /// Every node has the key.
     case local
     case spread, quorum, strong
+    /// `ConversionWorkload` turns them from CRDT keys into strong keys and back.
+    case converted
 }
 
 struct Guarantees {
@@ -53,6 +55,9 @@ struct Guarantees {
         let active = disturbances(during: time)
         if active.contains(where: { $0.stoppedNodes.contains(node) }) { return true }
         if service == .local { return false }
+        if service == .converted {
+            return !disturbances(during: time.lowerBound - Self.recoveryMilliseconds...time.upperBound).isEmpty
+        }
         return active.contains { disturbance in
             if disturbance.isolatedNodes.contains(node) || disturbance.unprotected.contains(service) { return true }
             switch disturbance.severity {
@@ -70,9 +75,14 @@ struct Guarantees {
         switch service {
         case .strong, .quorum: return false
         case .local: return hasLoss
-        case .spread:
+        case .spread, .converted:
             return hasFailure(during: time) || disturbances(during: time).contains { $0.unprotected.contains(.spread) }
         }
+    }
+
+    /// Whether a crash or the loss of a machine may have taken an acknowledged write with it.
+    func allowsLoss(of service: Service, writtenAt milliseconds: Int64) -> Bool {
+        service != .strong && lossMilliseconds.contains { milliseconds..<milliseconds + Self.lossMillisecondsMax ~= $0 }
     }
 
     func hasFailure(during time: ClosedRange<Int64>) -> Bool {

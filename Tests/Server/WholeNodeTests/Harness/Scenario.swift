@@ -6,87 +6,66 @@ import A2TestSupport
 import Testing
 
 struct Scenario: Sendable {
-    enum Clients: Sendable {
-        case sessions(Service), queue(Service), search(Service)
+    enum Clients: Equatable, Sendable {
+        case sessions(Service), queue(Service), search(Service), accounts(Service)
         /// The clients of `a2 bench chaos`.
         case ledger, quorum
         /// The clients of `a2 bench linearizable`.
         case linearizable
-        case watch, quotas, conversions
+        case watch, leases, quotas, conversions, mixed, bulk, migration
     }
 
     var layout: Layout
     var clients: [Clients]
-    /// The faults of one element happen at the same time.
-    var faults: [[Fault]]
+    /// The incidents of one group overlap.
+    var faults: [[Incident]]
     var thinkMilliseconds = 100
 
     func run(seed: UInt64, mutations: Mutations = Mutations()) -> SimulatedCluster.Outcome {
         SimulatedCluster.run(layout, seed: seed, mutations: mutations) { cluster in
             cluster.serving(clients, thinkMilliseconds: thinkMilliseconds) {
-                for group in faults {
-                    let threads = group.map { fault in
-                        defer { cluster.pass(milliseconds: cluster.random(below: 1000)) }
-                        return cluster.concurrently { cluster.inject(fault) }
-                    }
-                    for join in threads { join() }
-                    cluster.pass(milliseconds: cluster.random(below: 1500))
-                }
+                cluster.pass(milliseconds: 1500)
+                for group in faults { Self.run(group, on: cluster) }
             }
         }
     }
-}
 
-extension Scenario {
-    /// A third of the scenarios have only orderly steps, under which no client may notice anything.
-    init(randomFrom seed: UInt64) {
-        var random = SeededRandom(seed: seed ^ 0x5EED)
-        func pick<Choice>(_ choices: [Choice]) -> Choice { choices[random.below(choices.count)] }
-        layout = pick([
-            Layout(regions: [1]), Layout(regions: [2]), Layout(regions: [3]), Layout(regions: [1, 1, 1]),
-            Layout(regions: [2, 1, 1]), Layout(regions: [3], copies: 1), Layout(regions: [3], copies: 2),
-            Layout(regions: [4], copies: 2), Layout(regions: [4], copies: 3), Layout(regions: [4], copies: 3),
-            Layout(regions: [3, 2], copies: 2),
-        ])
-        layout.fsync = pick(["always", "always", "everysec"])
-        layout.hasKeyspace = pick([true, true, false])
-        layout.delayMicroseconds = pick([100, 100, 5000])
-        let service: Service = layout.copies == nil ? .local : .spread
-        clients = [.sessions(service), .ledger, .queue(service)]
-        if layout.hasKeyspace { clients += [.linearizable, pick([.sessions(.strong), .queue(.strong), .watch])] }
-        if layout.copies == 3, layout.fsync == "always" { clients.append(.quorum) }
-        if layout.copies != nil { clients.append(.quotas) }
-        let isOrderly = random.below(3) == 0
-        faults = (0..<4).map { _ in
-            if isOrderly { return [pick(Fault.orderly + [.restart, .restart])] }
-            let fault = pick(Fault.allCases.filter { $0 != .lose })
-            let other = pick(Fault.transient.filter { !Fault.orderly.contains($0) })
-            // Two clocks that leap together confirm each other, which a2-replication(7) leaves to the operator.
-            if fault == .clockLeap, other == fault { return [fault] }
-            return [.blackout, .expel, .replace].contains(fault) || random.below(3) > 0 ? [fault] : [fault, other]
+    private static func run(_ group: [Incident], on cluster: SimulatedCluster) {
+        var isArmed = true
+        let striker = cluster.concurrently {
+            for incident in group where incident.target == .probe {
+                cluster.strike(with: incident.fault, milliseconds: incident.milliseconds) { isArmed }
+            }
         }
-        if layout.copies != 1, layout.regions != [1], random.below(3) == 0 {
-            loseMember()
-        } else if layout.regions.reduce(0, +) > 2 || !faults.joined().contains(.replace) {
-            clients.append(.conversions)
+        var threads: [() -> Void] = []
+        for incident in group {
+            guard case .node(let id) = incident.target else { continue }
+            threads.append(
+                cluster.concurrently { cluster.inject(incident.fault, node: id, milliseconds: incident.milliseconds) })
+            cluster.pass(milliseconds: cluster.random(below: 1000))
         }
-        // With spread data, a query of strong keys would need the homes too.
-        clients.append(.search(layout.hasKeyspace && layout.copies == nil ? pick([.local, .strong]) : service))
-        // Only busy nodes send batches and use relays.
-        if layout.copies == nil, layout.regions.count > 1, layout.regions[0] > 1 { thinkMilliseconds = 15 }
-    }
-
-    /// The same with one more member, which dies first and never returns. The steps that wait for it become replacements.
-    private mutating func loseMember() {
-        layout.regions[0] += 1
-        layout.options.append("replace-after=1")
-        faults =
-            [[.lose]] + faults.map { [.reweigh, .leave, .interruptedLeave, .expel].contains($0[0]) ? [.replace] : $0 }
+        for join in threads { join() }
+        cluster.pass(milliseconds: cluster.random(below: 1500))
+        isArmed = false
+        striker()
     }
 }
 
 extension Scenario: CustomStringConvertible {
-    var description: String { "\(layout), \(faults.map { $0.map { "\($0)" }.joined(separator: "+") })" }
+    /// As Swift source.
+    var description: String {
+        let clients = clients.map { clients in
+            let child = Mirror(reflecting: clients).children.first
+            return child.map { ".\($0.label ?? "")(.\($0.value))" } ?? ".\(clients)"
+        }
+        return """
+            Scenario(
+                layout: \(layout),
+                clients: [\(clients.joined(separator: ", "))],
+                faults: [\(faults.map { "\n        \($0)," }.joined())
+                ], thinkMilliseconds: \(thinkMilliseconds))
+            """
+    }
 }
 
 protocol ClientWorkload: AnyObject {
@@ -105,6 +84,11 @@ extension SimulatedCluster {
         case .sessions(let service): SessionWorkload(service, on: self)
         case .queue(let service): QueueWorkload(service, on: self)
         case .search(let service): SearchWorkload(service, on: self)
+        case .accounts(let service): AccountWorkload(service, on: self)
+        case .leases: LeaseWorkload(on: self)
+        case .mixed: MixedWorkload(on: self)
+        case .bulk: BulkWorkload(on: self)
+        case .migration: MigrationWorkload(on: self)
         case .ledger: LedgerWorkload(on: self)
         case .quorum: QuorumWorkload(on: self)
         case .linearizable: LinearizableWorkload(on: self)

@@ -7,27 +7,11 @@ import A2OS
 import A2Options
 import A2RESP
 import A2RESPClient
-import A2Server
 import A2Simulator
 import A2Storage
 import A2TestSupport
 
-struct Layout: Sendable {
-    /// The number of nodes in each region.
-    var regions = [3]
-    var copies: Int?
-    var fsync = "always"
-    /// Keys with `strongPrefix` are in a keyspace with the name "s".
-    var hasKeyspace = false
-    var hasDisks = true
-    /// Two nodes of three have a tier, to which every eligible value spills after every command and frame.
-    var spills = TestEnvironment.variable("A2_SIM_SPILL") != nil
-    var options: [String] = []
-    /// Between the nodes of one region, in each direction.
-    var delayMicroseconds = 100
-
-    static let strongPrefix = "s:"
-}
+@testable import A2Server
 
 final class SimulatedNode {
     let machine: SimMachine
@@ -62,6 +46,7 @@ final class SimulatedCluster {
         /// The first failed check, which ends the run.
         let failure: String?
         let trace: UInt64
+        let simulatedMilliseconds: Int64
     }
 
     let layout: Layout
@@ -71,11 +56,13 @@ final class SimulatedCluster {
     var expectedErrors: [String] = []
     /// Members that are dead for good, and were not expelled.
     var lostCount = 0
-    var lastVictim: SimulatedNode?
+    /// Whether an operator adopts and releases the keys of `Service.converted`.
+    var hasConversions = false
+    /// Runs on the thread of the node that has reached the probe.
+    var onProbe: ((SimulatedNode, String) -> Void)?
     private(set) var nodes: [SimulatedNode] = []
     private let scheduler: SimScheduler
     private let mutations: Mutations
-    private let hasSecret: Bool
     private var clients: SimProcess?
     private var failure: String?
 
@@ -99,7 +86,8 @@ final class SimulatedCluster {
             node.process?.kill()
             node.machine.disk = SimDisk(seed: 0)
         }
-        return Outcome(failure: cluster.failure, trace: cluster.scheduler.trace)
+        return Outcome(
+            failure: cluster.failure, trace: cluster.scheduler.trace, simulatedMilliseconds: cluster.nowMilliseconds)
     }
 
     private init(_ layout: Layout, seed: UInt64, mutations: Mutations) {
@@ -107,7 +95,6 @@ final class SimulatedCluster {
         self.mutations = mutations
         scheduler = SimScheduler(seed: seed)
         network = SimNetwork(scheduler)
-        hasSecret = seed % 4 == 3
         network.windowBytes = pick([16 << 10, 256 << 10])
     }
 
@@ -173,6 +160,8 @@ final class SimulatedCluster {
     @discardableResult
     func addNode(inRegion region: Int) -> SimulatedNode {
         let node = SimulatedNode(SimMachine(number: nodes.count + 1, network), region: region)
+        node.machine.hasSmallLimits = layout.hasSmallLimits
+        if layout.readsNextFormat { node.machine.environment["A2TEST_NEXT_RELEASE"] = "1" }
         node.machine.coreCount = pick([1, 2])
         node.machine.syncMicroseconds = pick([300, 300, 3000])
         node.machine.wallOffsetMilliseconds = Int64(random(below: 5))
@@ -200,14 +189,15 @@ final class SimulatedCluster {
             layout.hasDisks ? "data-dir=/data" : "ephemeral", "fsync=\(layout.fsync)", "window-bytes=1mb",
             "log-segment-bytes=1mb",
             "snapshot-after-bytes=1mb", "snapshot-keep-hours=0", "log-format=plain", "enable-debug-command=yes",
-            "audit-file=",
+            "audit-file=", "consistency=\(layout.consistency)",
         ]
         if node.hasSeeds { options += members.filter { $0 !== node }.map { "peer=\($0.machine.host):16379" } }
         if let copies = layout.copies { options.append("copies=\(copies)") }
         if layout.spills, layout.hasDisks, node.id % 3 != 0 {
             options += ["tier-dir=/data/tier", "tier-size=4mb", "maxmemory=1gb"]
         }
-        if hasSecret { options += ["peer-secret-file=/secret", "peer-plaintext"] }
+        if let policy = layout.evictionPolicy { options += ["maxmemory=4mb", "maxmemory-policy=\(policy)"] }
+        if layout.hasSecret { options += ["peer-secret-file=/secret", "peer-key-file=/key", "peer-plaintext"] }
         return (options + layout.options + node.options).map { "--" + $0 }
     }
 
@@ -216,7 +206,13 @@ final class SimulatedCluster {
         let process = SimProcess(on: node.machine, mutations: mutations) { [self] in
             do {
                 let flags = try ParsedArguments(.serve, arguments(of: node)).options
-                return ServerMain.run(try Launch(flags: flags, environment: ["TIER_SPILLS_ALL": "1"]))
+                var launch = try Launch(flags: flags, environment: ["TIER_SPILLS_ALL": "1"])
+                // The parser refuses such values.
+                for option in [Option.backlogBytes, .logSegmentBytes, .snapshotAfterBytes, .peerBufferBytes]
+                where layout.hasSmallLimits {
+                    launch.settings.set(option, .integer(128 << 10), from: .flag(option.name))
+                }
+                return ServerMain.run(launch)
             } catch {
                 fail("\(error)")
                 return 1
@@ -231,8 +227,25 @@ final class SimulatedCluster {
                 !line.hasPrefix("<3>") || expectedErrors.contains(where: line.contains), "node \(node.id) logs \(line)")
         }
         process.onExit = { [self] in expect(node.isAskedToStop && $0 == 0, "node \(node.id) exits with \($0)") }
+        process.onProbe = { [self] in onProbe?(node, $0.description) }
         node.process = process
         node.isAskedToStop = false
+    }
+
+    /// Runs a tool of a2 on the node's machine, and waits for its end.
+    func run(
+        _ subcommand: Subcommand, _ line: String, on node: SimulatedNode, main: @escaping (ParsedArguments) -> Int32
+    )
+        -> (isSuccess: Bool, output: String)
+    {
+        let tool = SimProcess(on: node.machine) {
+            (try? ParsedArguments(subcommand, line.words)).map(main) ?? ExitStatus.usage
+        }
+        var output = ""
+        tool.onOutput = { output += $0 }
+        wait(milliseconds: 300_000) { tool.state == .running ? "a2 \(subcommand.name) \(line) does not end" : nil }
+        note("a2 \(subcommand.name) \(line): \(output)")
+        return (tool.state == .exited(status: 0), output)
     }
 
     func stop(_ node: SimulatedNode) {
@@ -264,6 +277,7 @@ final class SimulatedCluster {
     /// Repeats the commands until none fails.
     func ask(_ node: SimulatedNode, _ commands: [[String]]) -> [ReplyValue] {
         let client = client(node.id)
+        if layout.consistency != "local" { client.setup = [["A2.CONSISTENCY", "LOCAL"]] }
         var replies: [ReplyValue] = []
         wait {
             replies = client.run(commands)

@@ -70,9 +70,12 @@ final class LedgerWorkload: ClientWorkload {
 /// Registers, counters, locks, queues and transfers in the strong keyspace.
 final class LinearizableWorkload: ClientWorkload {
     private let cluster: SimulatedCluster
-    private let setup = CheckedClient.Setup(prefix: Layout.strongPrefix, hasVersions: true, recorder: HistoryRecorder())
+    private var setup = CheckedClient.Setup(prefix: Layout.strongPrefix, hasVersions: true, recorder: HistoryRecorder())
 
-    init(on cluster: SimulatedCluster) { self.cluster = cluster }
+    init(on cluster: SimulatedCluster) {
+        self.cluster = cluster
+        setup.hasMemoryFaults = cluster.layout.evictionPolicy != nil
+    }
 
     private func client(at node: SimulatedNode) -> CheckedClient {
         CheckedClient(number: node.id, target: LoadTarget(node.endpoint), setup, seed: cluster.newSeed())

@@ -11,7 +11,10 @@ final class ConversionWorkload: ClientWorkload {
     private var nextNumber = 0
     private var isConverting = false
 
-    init(on cluster: SimulatedCluster) { self.cluster = cluster }
+    init(on cluster: SimulatedCluster) {
+        self.cluster = cluster
+        cluster.hasConversions = true
+    }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
         let writer = cluster.client(node.id)
@@ -30,7 +33,8 @@ final class ConversionWorkload: ClientWorkload {
         let reply = client.run(lines.map(\.words))[4]
         if reply.elements?.count == 3 { acknowledged[node, default: []].append((number, start)) }
         cluster.expect(
-            !reply.isError || !cluster.guarantees.disturbances.isEmpty, "a conversion causes \(reply.leaves)")
+            !reply.isError || cluster.layout.evictionPolicy != nil || !cluster.guarantees.disturbances.isEmpty,
+            "a conversion causes \(reply.leaves)")
     }
 
     private func convert(_ client: SimulatedClient) {
@@ -52,10 +56,9 @@ final class ConversionWorkload: ClientWorkload {
                 replies[0].leaves.sorted() == present.sorted() && (replies[2].integer ?? 0) == Int64(present.count),
                 "the keys of node \(node) disagree after conversions: \(replies.map(\.leaves))")
             for (number, time) in writes where !present.contains("\(number)") {
-                let isAtLoss = cluster.guarantees.lossMilliseconds.contains {
-                    $0 >= time && $0 < time + Guarantees.lossMillisecondsMax
-                }
-                cluster.expect(isAtLoss, "number \(number) of node \(node) is lost in a conversion")
+                cluster.expect(
+                    cluster.guarantees.allowsLoss(of: .converted, writtenAt: time),
+                    "number \(number) of node \(node) is lost in a conversion")
             }
         }
     }

@@ -15,18 +15,23 @@ struct JudgedClient {
     }
 
     private let cluster: SimulatedCluster
-    private let service: Service
+    /// The commands fail if one of these does.
+    private let services: [Service]
     private let node: Int
     private let client: SimulatedClient
 
-    private static let codes = ChaosSession.faultCodes.union(["UNSENT", "UNCERTAIN", "EXECABORT", "UNBLOCKED"])
+    private static let codes = ChaosSession.faultCodes.union(["UNSENT", "UNCERTAIN", "EXECABORT", "UNBLOCKED", "OOM"])
 
     init(_ service: Service, at node: SimulatedNode, on cluster: SimulatedCluster) {
+        self.init([service], at: node, on: cluster)
+    }
+
+    init(_ services: [Service], at node: SimulatedNode, on cluster: SimulatedCluster) {
         self.cluster = cluster
-        self.service = service
+        self.services = services + (cluster.layout.consistency == "local" || services == [.strong] ? [] : [.quorum])
         self.node = node.id
         client = cluster.client(node.id)
-        if service == .quorum { client.setup = [["A2.CONSISTENCY", "QUORUM"]] }
+        if services == [.quorum] { client.setup = [["A2.CONSISTENCY", "QUORUM"]] }
     }
 
     /// Errors that no fault causes, such as WRONGTYPE, are replies.
@@ -35,13 +40,15 @@ struct JudgedClient {
         let replies = client.run(commands)
         let time = start...cluster.nowMilliseconds
         let errors = replies.compactMap(\.errorText).filter { Self.codes.contains($0.words[0]) }
-        if !errors.isEmpty || time.count > Guarantees.replyMillisecondsMax {
+        // Eviction need not keep up with the writers.
+        let isOutOfMemory = cluster.layout.evictionPolicy != nil && errors.contains { $0.words.contains("OOM") }
+        if !errors.isEmpty && !isOutOfMemory || time.count > Guarantees.replyMillisecondsMax {
             // A pool learns that its idle connection has ended only from the next call.
             let isLostConnection = errors.first?.contains("connection") == true
+            let judged = (isLostConnection ? start - 2000 : start)...time.upperBound
             cluster.expect(
                 !cluster[node].isMember
-                    || cluster.guarantees.allowsFailure(
-                        of: service, at: node, during: (isLostConnection ? start - 2000 : start)...time.upperBound),
+                    || services.contains { cluster.guarantees.allowsFailure(of: $0, at: node, during: judged) },
                 "unavailable: node \(node) answers \(commands[0]) after \(time.count) ms with \(errors.first ?? "success")"
             )
         }
@@ -53,5 +60,5 @@ struct JudgedClient {
 }
 
 extension Service {
-    var prefix: String { self == .strong ? Layout.strongPrefix : "" }
+    var prefix: String { self == .strong ? Layout.strongPrefix : self == .converted ? "v:" : "" }
 }

@@ -44,7 +44,8 @@ final class QueueWorkload: ClientWorkload {
         // Without a home, workers that do not block all the time may take a job at the same moment.
         let time = pushMilliseconds[job]...cluster.nowMilliseconds
         cluster.expect(
-            service == .local || cluster.guarantees.allowsStaleAnswer(of: service, during: time),
+            service == .local || service == .converted
+                || cluster.guarantees.allowsStaleAnswer(of: service, during: time),
             "job \(job) is taken twice")
     }
 
@@ -54,10 +55,8 @@ final class QueueWorkload: ClientWorkload {
         cluster.expect(!delivered.isEmpty, "no worker got a job")
         cluster.expect(service != .strong || present.count == jobs.count, "a job is queued twice")
         for job in acknowledged where !present.contains(job) {
-            let isAtLoss = cluster.guarantees.lossMilliseconds.contains {
-                $0 >= pushMilliseconds[job] && $0 < pushMilliseconds[job] + Guarantees.lossMillisecondsMax
-            }
-            cluster.expect(service != .strong && isAtLoss, "job \(job) is lost")
+            cluster.expect(
+                cluster.guarantees.allowsLoss(of: service, writtenAt: pushMilliseconds[job]), "job \(job) is lost")
         }
     }
 }

@@ -1,0 +1,44 @@
+/// The nodes of a simulated cluster and their options.
+
+struct Layout: Sendable {
+    /// The number of nodes in each region.
+    var regions = [3]
+    var copies: Int?
+    var fsync = "always"
+    var consistency = "local"
+    /// Keys with `strongPrefix` are in a keyspace with the name "s".
+    var hasKeyspace = false
+    var hasDisks = true
+    /// Two nodes of three have a tier, to which every eligible value spills after every command and frame.
+    var spills = false
+    /// With a policy, maxmemory is lower than what `BulkWorkload` writes.
+    var evictionPolicy: String?
+    /// The backlog, segments, snapshots, batches and messages have a few kilobytes; see `workLimit`.
+    var hasSmallLimits = false
+    /// The links are sealed, and each node has a key.
+    var hasSecret = false
+    /// The nodes read the format level that only test builds have, so the operator can raise it.
+    var readsNextFormat = false
+    var options: [String] = []
+    /// Between the nodes of one region, in each direction.
+    var delayMicroseconds = 100
+
+    static let strongPrefix = "s:"
+
+    /// The kind of the keys outside keyspaces.
+    var crdtService: Service { copies == nil ? .local : .spread }
+}
+
+extension Layout: CustomStringConvertible {
+    /// As Swift source, without the defaults.
+    var description: String {
+        var fields: [String] = []
+        for (field, standard) in zip(Mirror(reflecting: self).children, Mirror(reflecting: Layout()).children)
+        where "\(field.value)" != "\(standard.value)" {
+            let mirror = Mirror(reflecting: field.value)
+            let value = mirror.displayStyle == .optional ? mirror.descendant("some") ?? field.value : field.value
+            fields.append("\(field.label ?? ""): \(String(reflecting: value))")
+        }
+        return "Layout(\(fields.joined(separator: ", ")))"
+    }
+}

@@ -1,0 +1,196 @@
+/// Draws everything about a scenario from a seed, and reduces one that fails.
+///
+/// Each run has a random subset of the workloads and of the faults. With all of them at once, the frequent ones would
+/// keep the rare ones from ever happening twice in a row.
+import A2Base
+
+private struct Dice {
+    private var random: SeededRandom
+
+    init(seed: UInt64) { random = SeededRandom(seed: seed ^ 0x5EED) }
+
+    mutating func pick<Choice>(_ choices: [Choice]) -> Choice { choices[random.below(choices.count)] }
+
+    mutating func chance(percent: Int) -> Bool { random.below(100) < percent }
+
+    /// Never empty.
+    mutating func subset<Choice>(of choices: [Choice], percent: Int) -> [Choice] {
+        let chosen = choices.filter { _ in chance(percent: percent) }
+        return chosen.isEmpty ? [pick(choices)] : chosen
+    }
+}
+
+extension Scenario {
+    init(randomFrom seed: UInt64) {
+        var dice = Dice(seed: seed)
+        self.init(
+            layout: Self.layout(&dice), clients: [], faults: [], thinkMilliseconds: dice.pick([15, 100, 100, 300]))
+        drawFaults(&dice)
+        if mayLoseMember, dice.chance(percent: 20) { loseMember() }
+        layout.readsNextFormat = has(.upgrade)
+        if has(.rotation) { layout.hasSecret = true }
+        if has(.undo) { layout.options.append("snapshot-keep-hours=24") }
+        drawClients(&dice)
+        // Busy clients of many workloads would make one run cost as much as ten others.
+        if clients.count * layout.regions.reduce(0, +) > 12 { thinkMilliseconds = 300 }
+    }
+
+    private func has(_ fault: Fault) -> Bool { faults.joined().contains { $0.fault == fault } }
+
+    private static func layout(_ dice: inout Dice) -> Layout {
+        var layout = Layout(regions: [dice.pick([1, 2, 2, 3, 3, 4])])
+        for _ in 0..<dice.pick([0, 0, 1, 2]) where layout.regions.reduce(0, +) < 4 {
+            layout.regions.append(dice.pick([1, 1, 2]))
+        }
+        if layout.regions[0] > 1, dice.chance(percent: 55) {
+            layout.copies = min(dice.pick([1, 2, 2, 3]), layout.regions[0])
+        }
+        layout.fsync = dice.pick(["always", "always", "everysec"])
+        layout.consistency = dice.pick(["local", "local", "local", "local", "quorum", "reachable"])
+        layout.hasKeyspace = dice.chance(percent: 55)
+        layout.spills = dice.chance(percent: 25)
+        if dice.chance(percent: 20) {
+            layout.evictionPolicy = dice.pick(["volatile-lru", "volatile-ttl", "volatile-random", "allkeys-lfu"])
+        }
+        layout.hasSmallLimits = dice.chance(percent: 60)
+        layout.hasSecret = dice.chance(percent: 20)
+        layout.options = ["threads=\(dice.pick([1, 1, 2, 3]))"]
+        for option in ["repair-interval=3", "scrub-interval=3", "peer-compression=no"] where dice.chance(percent: 15) {
+            layout.options.append(option)
+        }
+        layout.delayMicroseconds = dice.pick([100, 100, 5000])
+        return layout
+    }
+
+    /// A fifth of the scenarios have only orderly steps, under which no client may notice anything.
+    private mutating func drawFaults(_ dice: inout Dice) {
+        let isOrderly = dice.chance(percent: 20)
+        let first = dice.subset(
+            of: isOrderly ? Fault.orderly : Fault.allCases.filter { $0 != .lose }, percent: isOrderly ? 40 : 15)
+        let overlapping = dice.subset(of: Fault.transient, percent: 25)
+        let strikePercent = dice.pick([0, 40, 90])
+        let ids = Array(1...layout.regions.reduce(0, +))
+        // Some faults do their harm only at the next one of the same node.
+        let favorite = dice.pick(ids)
+        func incident(_ fault: Fault) -> Incident {
+            let id = dice.chance(percent: 40) ? favorite : dice.pick(ids)
+            return Incident(fault, at: .node(id), milliseconds: dice.pick(Incident.usualMilliseconds))
+        }
+        for _ in 0..<dice.pick([2, 3, 4, 6]) {
+            var group = [incident(dice.pick(first))]
+            // These take all that the guarantees allow.
+            if !isOrderly, ![.blackout, .expel, .replace].contains(group[0].fault) {
+                let other = dice.pick(overlapping)
+                // Two wrong clocks can confirm each other, which a2-replication(7) leaves to the operator.
+                let hasTwoClocks = [other, group[0].fault].allSatisfy(Fault.clocks.contains)
+                if dice.chance(percent: 40), !hasTwoClocks { group.append(incident(other)) }
+                if dice.chance(percent: strikePercent) {
+                    let milliseconds = dice.pick(Incident.usualMilliseconds)
+                    group.append(Incident(dice.pick(Fault.strikes), at: .probe, milliseconds: milliseconds))
+                }
+            }
+            faults.append(group)
+        }
+    }
+
+    /// A quorum of two copies needs both.
+    private var mayLoseMember: Bool {
+        layout.copies != 1 && layout.regions != [1] && layout.regions.reduce(0, +) < 5
+            && (layout.consistency != "quorum" || (layout.copies ?? layout.regions[0] + 1) >= 3)
+    }
+
+    /// The same with one more member, which dies first and never returns. The steps that wait for it become replacements.
+    private mutating func loseMember() {
+        layout.regions[0] += 1
+        layout.options.append("replace-after=1")
+        faults =
+            [[Incident(.lose, at: .node(1))]]
+            + faults.map {
+                [.reweigh, .leave, .interruptedLeave, .expel].contains($0[0].fault)
+                    ? [Incident(.replace, at: $0[0].target)] : $0
+            }
+    }
+
+    private mutating func drawClients(_ dice: inout Dice) {
+        let nodeCount = layout.regions.reduce(0, +)
+        let keepsCRDTKeys = layout.evictionPolicy?.hasPrefix("allkeys") != true
+        // A conversion needs every member, and its keyspace a quorum.
+        let converts = keepsCRDTKeys && !has(.lose) && (nodeCount > 2 || !has(.replace)) && dice.chance(percent: 35)
+        var services = (keepsCRDTKeys ? [layout.crdtService] : []) + (layout.hasKeyspace ? [.strong] : [])
+        if converts { services.append(.converted) }
+        var choices: [Clients] =
+            [.bulk] + services.flatMap { [.sessions($0), .queue($0), .accounts($0), .accounts($0)] }
+        if layout.hasKeyspace { choices += [.linearizable, .watch] + (nodeCount > 2 ? [.leases] : []) }
+        if keepsCRDTKeys { choices += [.mixed, .quotas] }
+        // Some of its keys have a TTL.
+        if layout.evictionPolicy == nil { choices.append(.ledger) }
+        if keepsCRDTKeys, layout.copies == 3, layout.fsync == "always" { choices.append(.quorum) }
+        if keepsCRDTKeys, !has(.lose), layout.fsync == "always" { choices.append(.migration) }
+        // With spread data, a query of strong keys would need the homes too.
+        let searched = services.filter { $0 != .converted && ($0 != .strong || layout.copies == nil) }
+        if !searched.isEmpty { choices.append(.search(dice.pick(searched))) }
+        clients = converts ? [.conversions] : []
+        let drawn = dice.subset(of: choices, percent: 25) + (layout.evictionPolicy == nil ? [] : [.bulk])
+        for workload in drawn where !clients.contains(workload) { clients.append(workload) }
+    }
+
+    // MARK: Coverage
+
+    /// The names by which a soak reports what it has not combined.
+    var features: [String] {
+        let traits = [
+            "regions": layout.regions.count > 1, "spread data": layout.copies != nil, "keyspace": layout.hasKeyspace,
+            "tier": layout.spills, "eviction": layout.evictionPolicy != nil, "small limits": layout.hasSmallLimits,
+            "secret": layout.hasSecret, "everysec": layout.fsync == "everysec",
+            "\(layout.consistency) by default": true,
+        ]
+        let incidents = faults.joined().map { $0.target == .probe ? "strike" : "\($0.fault)" }
+        let workloads = clients.map { String("\($0)".prefix { $0 != "(" }) }
+        return Set(traits.filter(\.value).keys + incidents + workloads).sorted()
+    }
+
+    var featurePairs: [String] {
+        let features = features
+        return features.indices.flatMap { index in features[(index + 1)...].map { "\(features[index]) + \($0)" } }
+    }
+
+    // MARK: Shrinking
+
+    /// The scenarios that lack one group, incident, workload or option of this one.
+    private var reductions: [Scenario] {
+        var changes: [(inout Scenario) -> Void] = []
+        for (index, group) in faults.enumerated().reversed() {
+            changes.append { $0.faults.remove(at: index) }
+            for place in group.indices where group.count > 1 { changes.append { $0.faults[index].remove(at: place) } }
+        }
+        for index in clients.indices { changes.append { $0.clients.remove(at: index) } }
+        for trait in [\Layout.spills, \.hasSmallLimits, \.hasSecret] where layout[keyPath: trait] {
+            changes.append { $0.layout[keyPath: trait] = false }
+        }
+        if layout.evictionPolicy != nil { changes.append { $0.layout.evictionPolicy = nil } }
+        if layout.consistency != "local" { changes.append { $0.layout.consistency = "local" } }
+        return changes.map { change in
+            var reduced = self
+            change(&reduced)
+            return reduced
+        }
+    }
+
+    /// Removes parts for as long as the rest fails. Any change gives another schedule, so each gets several seeds.
+    func shrunk(seed: UInt64, fails: (Scenario, _ seed: UInt64) -> Bool) -> (scenario: Scenario, seed: UInt64) {
+        var best = (scenario: self, seed: seed)
+        var hasShrunk = true
+        while exchange(&hasShrunk, with: false) {
+            var keptCount = 0
+            while let reduced = best.scenario.reductions.dropFirst(keptCount).first {
+                guard let seed = (best.seed..<best.seed + 3).first(where: { fails(reduced, $0) }) else {
+                    keptCount += 1
+                    continue
+                }
+                best = (reduced, seed)
+                hasShrunk = true
+            }
+        }
+        return best
+    }
+}

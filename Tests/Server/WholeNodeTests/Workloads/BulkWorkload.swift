@@ -1,0 +1,43 @@
+/// A cache of large values with TTLs. It turns the backlog and the log, fills the tier, and exceeds a maxmemory.
+///
+/// Any key may be missing, but a value is never another key's, and never a mixture of two.
+import A2RESP
+import A2RESPClient
+
+final class BulkWorkload: ClientWorkload {
+    private let cluster: SimulatedCluster
+    private let keyCount: Int
+    private var hitCount = 0
+
+    private static let repetitions = 1000
+
+    init(on cluster: SimulatedCluster) {
+        self.cluster = cluster
+        keyCount = cluster.layout.evictionPolicy == nil ? 60 : 1000
+        guard cluster.layout.evictionPolicy != nil else { return }
+        let client = cluster.client(1)
+        for number in 0..<250 { client.run([write(number)]) }
+    }
+
+    private func write(_ number: Int) -> [String] {
+        let word = "\(1000 + number):\(1000 + cluster.random(below: 9000)),"
+        return ["SET", "bulk:\(number)", String(repeating: word, count: Self.repetitions), "EX", "600"]
+    }
+
+    func clients(at node: SimulatedNode) -> [() -> Void] {
+        let client = JudgedClient(cluster.layout.crdtService, at: node, on: cluster)
+        return [
+            { [self] in
+                let number = cluster.random(below: keyCount)
+                let commands = [write(cluster.random(below: keyCount)), ["GET", "bulk:\(number)"]]
+                guard let value = client.run(commands).replies?[1].bytes else { return }
+                hitCount += 1
+                let word = String(decoding: value.prefix(10), as: UTF8.self)
+                let isWhole = value == Array(String(repeating: word, count: Self.repetitions).utf8)
+                cluster.expect(isWhole && word.hasPrefix("\(1000 + number):"), "bulk:\(number) has a wrong value")
+            }
+        ]
+    }
+
+    func audit() { cluster.expect(hitCount > 0, "the cache had no hit") }
+}
