@@ -30,7 +30,7 @@
 ///     what came from peers is not in the log
 ///         ClusterTests (disks); CrashTests beside a peer
 ///     no flush at the end; a write lost in between
-///         DurabilityTests; CrashTests; LinkedNodesTests "A node that ends …"
+///         DurabilityTests; CrashTests; LinkTests "A node that stops …"
 ///     a log that only grows; a half-written set that loads
 ///         DurabilityTests "A snapshot shortens …"; DamageTests
 ///     garbage collection under what still hangs from it
