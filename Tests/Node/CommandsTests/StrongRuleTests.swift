@@ -275,7 +275,7 @@ import Testing
         world.start(client, "INCR n;INCR n")
         if isExpelled { world.remoteSession.expel(1, now: world.steadyMilliseconds) }
         world.pass(milliseconds: isExpelled ? 0 : 5000)
-        #expect(try world.finish(client).hasPrefix(isExpelled ? "-ERR" : "-UNCERTAIN"))
+        #expect(try world.finish(client).hasPrefix(isExpelled ? "-TRYAGAIN" : "-UNCERTAIN"))
         #expect(try world.run(world.connect(), "EXISTS n") == ":0")
     }
 
