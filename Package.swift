@@ -212,7 +212,7 @@ struct Module {
             .enableUpcomingFeature("MemberImportVisibility"),
             .treatAllWarnings(as: .error),
             .unsafeFlags(releaseFlags(heat), .when(configuration: .release)),
-            .unsafeFlags(debugFlags, .when(configuration: .debug)),
+            .unsafeFlags(debugFlags(heat), .when(configuration: .debug)),
         ]
     }
 
@@ -230,12 +230,17 @@ struct Module {
 
     /// By default each module compiles in one piece, which is fastest from scratch. `A2_INCREMENTAL=1` is for editing
     /// and for the debugger: it compiles only changed files, optimizes nothing and describes every variable.
-    private var debugFlags: [String] {
+    /// `A2_OPTIMIZE_TESTS=1` is for soaks: it optimizes as a release does, and keeps the assertions.
+    private func debugFlags(_ heat: Heat) -> [String] {
         guard Context.environment["A2_INCREMENTAL"] == nil else { return [] }
         // Without threads the compiler writes one object file, and SwiftPM expects one for each source file.
         let wholeModule = [
             "-whole-module-optimization", "-disable-batch-mode", "-no-emit-module-separately-wmo", "-num-threads", "2",
         ]
-        return Self.lineTablesOnly + wholeModule + (isOptimizedInTests ? ["-Osize", "-assert-config", "Debug"] : [])
+        let assertions = ["-assert-config", "Debug"]
+        if Context.environment["A2_OPTIMIZE_TESTS"] != nil, heat == .hot || isOptimizedInTests {
+            return releaseFlags(.hot) + wholeModule + assertions + ["-O"]
+        }
+        return Self.lineTablesOnly + wholeModule + (isOptimizedInTests ? ["-Osize"] + assertions : [])
     }
 }

@@ -59,12 +59,18 @@ public final class Subprocess {
 public final class ScratchDirectory {
     public let path: String
     /// For `keeping` of a `Subprocess`.
-    public let lease: Int32
+    public private(set) var lease: Int32 = -1
     private var remover: Subprocess?
 
     public init(prefix: String) throws(SystemError) {
         let parent = Environment.all["TMPDIR"].flatMap { $0.hasPrefix("/") ? $0 : nil } ?? "/tmp"
         path = "\(parent)/\(prefix)-\(String(Entropy.seed, radix: 36))"
+        // A simulated process has no children, and its disk ends with the run.
+        if simulated == nil { try startRemover() }
+        try check(RawFile.makeDirectory(path, permissions: 0o700), "create \(path)")
+    }
+
+    private func startRemover() throws(SystemError) {
         let (readEnd, writeEnd) = try StreamFile.pipe()
         defer { _ = a2_close(readEnd) }
         lease = writeEnd
@@ -73,7 +79,6 @@ public final class ScratchDirectory {
         remover = try Subprocess(
             "/bin/sh", ["-c", script, path], environment: ["PATH": "/usr/bin:/bin"], input: readEnd,
             lifetime: .independent)
-        try check(RawFile.makeDirectory(path, permissions: 0o700), "create \(path)")
     }
 
     /// Waits for the removal. Every child that has the lease must have ended.
