@@ -73,7 +73,7 @@ public final class KeyspaceDestination: RemoteDestination {
         var mode = batch.readMode
         slots[slot].pieces = [first]
         switch batch.purpose {
-        case .commands, .relay, .restitution: slots[slot].pieces += first + 1..<batch.pieces.count
+        case .commands, .relay, .restitution: slots[slot].pieces = batch.pendingPieces(from: first, in: id)
         case .subscription: request.intent = .subscribe
         case .gathering(let command, let keyMigration):
             request.keyMigration = keyMigration

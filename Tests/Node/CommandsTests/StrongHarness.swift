@@ -208,9 +208,9 @@ final class StrongHarness {
                 let route = base.executor.route(
                     command, arguments, session, from: .client(protocolVersion: 2, LoopConditions()))
                 switch route {
-                case .propose:
+                case .forward(let destination):
                     remoteSession.append(
-                        command, arguments, route: route, from: (session, reply), executor: &base.executor)
+                        command, arguments, for: destination, from: (session, reply), executor: &base.executor)
                 case .gather(let keyspaces):
                     remoteSession.gather(command, arguments, in: keyspaces, from: (session, reply))
                 default: _ = base.executor.follow(route, command, arguments, reply: reply, session: session)

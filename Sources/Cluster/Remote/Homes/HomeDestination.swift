@@ -101,7 +101,7 @@ public final class HomeDestination: RemoteDestination {
         key.withView { key in
             let partition = Slots.partition(of: key)
             if partition == StoredCode.partition, link == .loopback { return true }
-            return routes.homeLink(of: partition) == link && !SlotRoute.isShared(key)
+            return routes.homeLink(of: partition) == link && !key.isSharedKey
         }
     }
 

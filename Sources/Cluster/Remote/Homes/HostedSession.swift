@@ -128,7 +128,7 @@ public final class HostedSession {
             if command.pointee.reach == .watch {
                 if !flags.contains(.usesWatch) { unwatch() }
                 // The client's earlier keys are not watched here, so its EXEC will fail whatever happens to these.
-                if flags.contains(.usesWatch), !session.pointee.isWatching { return reply.pointee.ok() }
+                if flags.contains(.usesWatch), session.pointee.watchedPartitions.isEmpty { return reply.pointee.ok() }
             }
             progress = stopsForRecovery(command.pointee.flags) ? .postponed : start(command, arguments)
         }
@@ -161,7 +161,7 @@ public final class HostedSession {
         var progress = Progress.finished
         if !isSupported {
             refuseCommand()
-        } else if flags.contains(.usesWatch), !session.pointee.isWatching {
+        } else if flags.contains(.usesWatch), session.pointee.watchedPartitions.isEmpty {
             reply.pointee.nullArray()
         } else if stopsForRecovery(session.pointee.transaction?.flags ?? []) {
             progress = .postponed
@@ -177,7 +177,7 @@ public final class HostedSession {
     private func mayRun(_ command: Command.Reference, _ request: ForwardedRequest) -> Bool {
         switch request.extent {
         case .slots: command.pointee.hasKeys || request.isRoutedAgain
-        case .served, .written: SlotRoute.takesScope(command)
+        case .served, .written: command.pointee.spread.needsSeveralNodes
         case .wholeNode: command.pointee.flags.contains(.relayable)
         }
     }

@@ -2,7 +2,9 @@
 import A2Base
 import A2Commands
 import A2Consensus
+import A2Execution
 import A2NodeState
+import A2RESP
 
 extension RemoteBatch {
     public enum Purpose {
@@ -20,11 +22,12 @@ extension RemoteBatch {
         case keyspace(KeyspaceID)
         /// The Redis server whose data is being moved.
         case source
-        /// A session on this node that routes the piece again, because its keys have left their keyspace or the source.
+        /// A session on this node that routes the piece again: its keys have left their keyspace or the source, or they are
+        /// the CRDT keys of a command that also has strong ones.
         case routedAgain
         case node(UInt8)
         case slot(Int)
-        /// See `SlotRoute.shared`.
+        /// See `Destination.shared`.
         case shared(slot: Int)
         /// The homes of all these. The piece is divided before it is sent.
         case partitions(PartitionSet)
@@ -71,6 +74,75 @@ extension RemoteBatch {
             case .scan(let partition): partition
             case .keyspace, .source, .routedAgain, .node, .partitions, .writtenHomes, .link: nil
             }
+        }
+    }
+}
+
+extension RemoteBatch {
+    /// The pending pieces from `first` on, as far as they follow each other and go to this keyspace.
+    public func pendingPieces(from first: Int, in id: KeyspaceID) -> [Int] {
+        (first..<pieces.count).prefix { index in
+            guard case .keyspace(id) = pieces[index].target else { return false }
+            return pieces[index].state == .pending
+        }.map { $0 }
+    }
+}
+
+extension RemoteBatch.Target {
+    /// For the destination of keys that are in one place.
+    init(_ destination: Destination) {
+        switch destination {
+        case .thisNode: self = .routedAgain
+        case .slot(let slot): self = .slot(slot)
+        case .shared(let slot): self = .shared(slot: slot)
+        case .keyspace(let keyspace): self = .keyspace(keyspace.id)
+        case .source: self = .source
+        default: preconditionFailure("keys have no single place")
+        }
+    }
+
+    func watchPlace(epoch: Int) -> WatchPlace {
+        switch self {
+        case .slot(let slot): .slot(slot, isShared: false, epoch: epoch)
+        case .shared(let slot): .slot(slot, isShared: true, epoch: epoch)
+        case .keyspace(let id): .keyspace(id)
+        case .source: .source
+        default: .lost
+        }
+    }
+}
+
+/// The keys of one command, grouped by the place that serves them.
+struct KeyParts {
+    /// The keys are positions among the arguments. CRDT keys come first, so that their homes work in one round.
+    private(set) var groups: [(target: RemoteBatch.Target, keys: [Int])] = []
+    /// The group of each key.
+    private(set) var order: [Int] = []
+
+    init(_ split: KeySplit, _ arguments: Arguments, keysEnd: Int, database: Int) {
+        // The last place is for the keys that the node asked answers for.
+        var groupsByPartition = [Int?](repeating: nil, count: Slots.partitionCount + 1)
+        var groupsByKeyspace: [KeyspaceID: Int] = [:]
+        var strongKeys: [(id: KeyspaceID, place: Int)] = []
+        func add(_ key: Int, to group: inout Int?, for target: RemoteBatch.Target) -> Int {
+            let index = group ?? groups.count
+            if group == nil { groups.append((target, [])) }
+            group = index
+            groups[index].keys.append(key)
+            return index
+        }
+        for key in stride(from: 1, to: keysEnd, by: split.step) {
+            let target = RemoteBatch.Target(split.destination(of: arguments[key], database: database))
+            switch target {
+            case .keyspace(let id):
+                strongKeys.append((id, order.count))
+                order.append(0)
+            case .slot(let slot): order.append(add(key, to: &groupsByPartition[slot / Slots.perPartition], for: target))
+            default: order.append(add(key, to: &groupsByPartition[Slots.partitionCount], for: target))
+            }
+        }
+        for (id, place) in strongKeys {
+            order[place] = add(1 + place * split.step, to: &groupsByKeyspace[id], for: .keyspace(id))
         }
     }
 }

@@ -82,7 +82,7 @@ public final class RemoteBatch {
         database = context.database
         tokens = caller.session.pointee.tokens
         readMode = caller.session.pointee.strong.readMode
-        watchedKeyspace = caller.session.pointee.strong.watch
+        if case .keyspace(let id) = caller.session.pointee.watch { watchedKeyspace = id }
         isOfPlainSession = !caller.session.pointee.needsSlowPath
         start = (caller.reply.pointee.mark, caller.reply.pointee.outputBytes)
         pieces.reserveCapacity(Self.usualCount)
@@ -120,7 +120,7 @@ public final class RemoteBatch {
 
     /// Appends a command. For EXEC it ends the session's transaction and its watch.
     func append(
-        _ route: Route, command: Command.Reference, arguments: Arguments,
+        for destination: Destination, command: Command.Reference, arguments: Arguments,
         session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>,
         code: inout CodeLookup, executor: inout Executor<some PartitionLocking>
     ) {
@@ -133,50 +133,42 @@ public final class RemoteBatch {
                 Piece(bytes: encode(flags) { $0.append(command: arguments) }, target: target, mayWrite: mayWrite))
             isComplete = true
         }
-        func appendWithKeys(_ target: Target) {
+        switch destination {
+        case .keyspace, .source, .slot, .shared:
             appendKeyed(
-                target, command: command, arguments: arguments, flags: flags, session: session, code: &code,
+                Target(destination), command: command, arguments: arguments, flags: flags, session: session,
+                code: &code,
                 executor: &executor)
-        }
-        switch route {
-        case .propose(let keyspace): appendWithKeys(.keyspace(keyspace.id))
-        case .source:
-            let watchesAtSource = session.pointee.source.isWatching
-            appendWithKeys(.source)
-            finishSourcePiece(of: command, session: session, watchesAtSource: watchesAtSource)
-        case .forward(.slot(let slot)): appendWithKeys(.slot(slot))
-        case .forward(.shared(let slot)): appendWithKeys(.shared(slot: slot))
-        case .forward(.split(let merge, let step)):
-            let keysEnd = arguments.count - command.pointee.sharedArgumentCount
-            let order = appendSplit(arguments, step: step, keysEnd: keysEnd, flags, mayWrite: mayWrite)
-            item.merge = ReplyMerge(merge, order: order)
-        case .forward(.everyHome(.findings)):
+        case .parts(let split):
+            let order = appendParts(split, of: command, arguments, flags, session: session, node: executor.node)
+            item.merge = ReplyMerge(split.merge, order: order)
+        case .everyHome(.findings):
             item.merge = appendIndexCall(command, arguments, session: session, executor: executor)
-        case .forward(.everyHome(let merge)):
+        case .everyHome(let merge):
             appendWhole(.partitions(.all))
             item.merge = ReplyMerge(merge, order: [])
             // With the replies of the keyspaces, a flush that fails at every home still counts as begun.
             if merge != .sum {
                 for reply in session.pointee.strong.gathered ?? [] { appendAnswered(reply) }
             }
-        case .forward(.scan(let partition)):
+        case .scan(let partition):
             appendWhole(.scan(partition: partition))
-            guard SlotRoute.isPlainScan(command), let count = SlotRoute.progress(ofScan: arguments)?.count
+            guard case .scan = command.pointee.spread, let count = ScanCursor.progress(ofScan: arguments)?.count
             else { break }
             item.merge = .scan
             scan = Scan(words: arguments.words, missingCount: count)
-        case .forward(.writtenHomes):
+        case .writtenHomes:
             appendWhole(.writtenHomes(writtenHere: exchange(&session.pointee.spread.written, with: PartitionSet())))
             item.merge = .lowest
             mayBlock = true
-        case .forward(.token):
+        case .token:
             let awaited =
                 arguments.count > 1 ? (try? VisibilityWait(arguments, on: executor.node))?.token ?? SessionToken() : nil
             let partitions = awaited?.partitions ?? session.pointee.tokens.written
             appendWhole(partitions.isEmpty ? .link(.loopback, partitions) : .partitions(partitions))
             tokenUse = awaited.map { .awaits($0) } ?? .collects(cluster: executor.node.tokenCluster)
             item.merge = .allSucceed
-        default: preconditionFailure("a command for this node was forwarded")
+        case .thisNode, .keyspaces, .refused: preconditionFailure("a command is forwarded to no place")
         }
         // CLIENT CACHING applies to one command or transaction.
         session.pointee.tracking?.hasException = false
@@ -208,27 +200,12 @@ public final class RemoteBatch {
     private func noteSourceCommand(
         _ command: Command.Reference, arguments: Arguments, session: UnsafeMutablePointer<Session>
     ) {
-        if session.pointee.access != nil, SourceRoute.needsLogin(command, arguments) {
-            sourceLogin = [session.pointee.user.name, session.pointee.source.password]
+        if session.pointee.access != nil, command.needsLoginAtSource {
+            sourceLogin = [session.pointee.user.name, session.pointee.sourcePassword]
         }
         guard session.pointee.tracking != nil, !command.pointee.flags.contains(.write) else { return }
         // Only the copy could report a later write, and it may be far behind.
         command.pointee.forEachKey(arguments) { index, _ in uncachedKeys.append(arguments[index].array) }
-    }
-
-    private func finishSourcePiece(
-        of command: Command.Reference, session: UnsafeMutablePointer<Session>, watchesAtSource: Bool
-    ) {
-        if case .wait = command.pointee.spread {
-            mayBlock = true
-            isComplete = true
-        }
-        let index = pieces.count - 1
-        switch pieces[index].watchRole {
-        case .firstWatch: session.pointee.source.isWatching = true
-        case .furtherWatch, .guardedTransaction: if !watchesAtSource { answerWithoutWatch(index) }
-        case .none: break
-        }
     }
 
     /// `append` for a command with one key that cannot block, in a plain session.
@@ -278,9 +255,9 @@ public final class RemoteBatch {
         session: UnsafeMutablePointer<Session>, code: inout CodeLookup, executor: inout Executor<some PartitionLocking>
     ) {
         var piece = Piece(bytes: body.count..<body.count, target: target, mayWrite: command.pointee.flags.mayWrite)
-        let isWatching =
-            session.pointee.spread.watch != nil || session.pointee.strong.watch != nil || session.pointee.isWatching
-            || session.pointee.source.isWatching
+        let isWatching = session.pointee.watch != nil
+        let place = target.watchPlace(epoch: executor.keyspaces.epoch)
+        let hasLostWatch = session.pointee.watch?.holds(at: place) == false
         let watchFlag: ItemFlags = isWatching ? .usesWatch : []
         func appendTracked(_ command: Command.Reference, _ arguments: Arguments) {
             if case .keyspace = target {
@@ -307,18 +284,16 @@ public final class RemoteBatch {
         } else if command.pointee.reach == .watch {
             piece.bytes = encode(watchFlag) { $0.append(command: arguments) }
             piece.watchRole = isWatching ? .furtherWatch : .firstWatch
-            if case .slot(let slot) = target { session.pointee.spread.watch = (slot, false) }
-            if case .shared(let slot) = target { session.pointee.spread.watch = (slot, true) }
-            if case .keyspace(let id) = target {
-                session.pointee.strong.watch = id
-                // The next request needs the owner's token.
-                isComplete = true
-            }
+            session.pointee.noteWatch(at: place)
+            // The next request needs the owner's token.
+            if case .keyspace = target { isComplete = true }
             // Another node holds the keys, but only this one can evict the client.
             session.pointee.watchedBytes += arguments.totalBytes + (arguments.count - 1) * Session.registrationBytes
         } else {
             if CommandReach.mayBlock(command, arguments) {
                 blockingCommand = Transaction(keeping: command, arguments)
+            }
+            if blockingCommand != nil || command.pointee.spread.waitsForPeers {
                 mayBlock = true
                 isComplete = true
             }
@@ -327,6 +302,7 @@ public final class RemoteBatch {
         }
         piece.bytes = piece.bytes.lowerBound..<body.count
         pieces.append(piece)
+        if hasLostWatch, piece.watchRole != .none { answerWithoutWatch(pieces.count - 1) }
     }
 
     private func appendCommand(
@@ -354,7 +330,8 @@ public final class RemoteBatch {
     /// and its invalidation then follows the reply. That is not so for a blocked client, and a stale read can be older
     /// than an invalidation that has been delivered. Only the owner knows the keys that a script reads.
     private func trackStrongReads(
-        _ command: Command.Reference, arguments: Arguments, session: UnsafeMutablePointer<Session>, node: Node
+        _ command: Command.Reference, arguments: Arguments, session: UnsafeMutablePointer<Session>, node: Node,
+        where isStrong: (_ index: Int) -> Bool = { _ in true }
     ) {
         guard let tracking = session.pointee.tracking else { return }
         let isUnordered = readMode != .consistent || blockingCommand != nil
@@ -363,41 +340,38 @@ public final class RemoteBatch {
             needsReadKeys = true
         } else if command.pointee.flags.contains(.readOnly) {
             command.pointee.forEachKey(arguments) { index, _ in
+                guard isStrong(index) else { return }
                 if isUnordered { return uncachedKeys.append(arguments[index].array) }
                 node.listeners.tracking.remember(strongKey: arguments[index], readBy: session.pointee.tracker, node)
             }
         }
     }
 
-    /// One piece for each partition, because the homes may change before all have run. Returns the piece of each key.
-    private func appendSplit(_ arguments: Arguments, step: Int, keysEnd: Int, _ flags: ItemFlags, mayWrite: Bool)
-        -> [Int]
-    {
-        var groups: [(target: Target, keys: [Int])] = []
-        // The last place is for the keys that the node asked answers for.
-        var places = [Int?](repeating: nil, count: Slots.partitionCount + 1)
-        let order = stride(from: 1, to: keysEnd, by: step).map { index in
-            let slot = Slots.slot(of: arguments[index])
-            let isShared = SlotRoute.isShared(arguments[index])
-            let place = isShared ? Slots.partitionCount : slot / Slots.perPartition
-            let group = places[place] ?? groups.count
-            if group == groups.count { groups.append((isShared ? .shared(slot: slot) : .slot(slot), [])) }
-            places[place] = group
-            groups[group].keys.append(index)
-            return group
-        }
-        for (target, keys) in groups {
+    /// One piece for each keyspace, and for each partition, because the homes may change before all have run. Returns the
+    /// piece of each key.
+    private func appendParts(
+        _ split: KeySplit, of command: Command.Reference, _ arguments: Arguments, _ flags: ItemFlags,
+        session: UnsafeMutablePointer<Session>, node: Node
+    ) -> [Int] {
+        let keysEnd = arguments.count - command.pointee.sharedArgumentCount
+        let parts = KeyParts(split, arguments, keysEnd: keysEnd, database: database)
+        for (target, keys) in parts.groups {
             let bytes = encode(flags) { body in
-                body.append(varint: 1 + keys.count * step + arguments.count - keysEnd)
+                body.append(varint: 1 + keys.count * split.step + arguments.count - keysEnd)
                 body.appendCounted(arguments[0])
                 for key in keys {
-                    for index in key..<key + step { body.appendCounted(arguments[index]) }
+                    for index in key..<key + split.step { body.appendCounted(arguments[index]) }
                 }
                 for index in keysEnd..<arguments.count { body.appendCounted(arguments[index]) }
             }
-            pieces.append(Piece(bytes: bytes, target: target, mayWrite: mayWrite))
+            pieces.append(Piece(bytes: bytes, target: target, mayWrite: command.pointee.flags.mayWrite))
         }
-        return order
+        guard let keyspaces = split.keyspaces else { return parts.order }
+        isComplete = true
+        trackStrongReads(command, arguments: arguments, session: session, node: node) {
+            keyspaces.keyspace(of: arguments[$0], database: database) != nil
+        }
+        return parts.order
     }
 
     /// Takes the local replies out of the client's output, where they would overtake the batch's.
@@ -527,7 +501,7 @@ public final class RemoteBatch {
 
     private func continueScan(after reply: ByteView) {
         guard var scan = scan.take(), let page = ReplyMerge.Page(reply), page.keyCount < scan.missingCount,
-            let partition = SlotRoute.partition(beginningAt: page.cursor)
+            let partition = ScanCursor.partition(beginningAt: page.cursor)
         else { return }
         scan.words[1] = page.cursor.array
         scan.missingCount -= Int64(page.keyCount)

@@ -55,28 +55,28 @@ public final class RemoteSession {
 
     // MARK: Building a batch
 
-    /// Appends a command whose route is `forward`, `propose` or `source`.
+    /// Appends a command whose route is `forward`.
     public func append(
-        _ command: Command.Reference, _ arguments: Arguments, route: Route, from caller: Caller,
+        _ command: Command.Reference, _ arguments: Arguments, for destination: Destination, from caller: Caller,
         executor: inout Executor<some PartitionLocking>
     ) {
         let session = caller.session
         let batch = open?.batch ?? openBatch(for: .commands, caller)
         assert(open?.client.id == session.pointee.id, "two clients share a batch")
-        switch route {
-        case .propose(let keyspace): session.pointee.strong.openKeyspace = keyspace.id
-        case .source: session.pointee.source.isBatchOpen = true
-        default: session.pointee.spread.isBatchOpen = true
-        }
+        session.pointee.openBatch =
+            switch destination {
+            case .keyspace(let keyspace): .keyspace(keyspace.id)
+            case .source: .source
+            default: .homes
+            }
         session.pointee.refreshNeedsSlowPath()
-        // The client began to watch before the data was spread.
-        if session.pointee.isWatching { open?.client.watch = nil }
         batch.append(
-            route, command: command, arguments: arguments, session: session, reply: caller.reply, code: &code,
+            for: destination, command: command, arguments: arguments, session: session, reply: caller.reply,
+            code: &code,
             executor: &executor)
     }
 
-    /// The fast path for a valid command with one key, which `SpreadAdmission` would let join the open batch. Returns
+    /// The fast path for a valid command with one key, which `Admission` would let join the open batch. Returns
     /// whether it has joined.
     @inline(__always)
     public func appendPlainly(
@@ -84,7 +84,7 @@ public final class RemoteSession {
         executor: inout Executor<some PartitionLocking>
     ) -> Bool {
         guard let batch = open?.batch, batch.isOfPlainSession, caller.session.pointee.transaction == nil,
-            !caller.session.pointee.isWatching, !command.pointee.flags.contains(.blocking),
+            !command.pointee.flags.contains(.blocking),
             executor.admitsForPlainSession(command, arguments, caller.session)
         else { return false }
         batch.appendPlain(command, arguments, caller.reply)
@@ -153,9 +153,7 @@ public final class RemoteSession {
     public func send(from caller: Caller, waitedMilliseconds: Int64 = 0, now: Int64) {
         guard let (client, batch) = open.take() else { preconditionFailure("no batch is open") }
         precondition(client.batch == nil, "a client has two batches under way")
-        caller.session.pointee.strong.openKeyspace = nil
-        caller.session.pointee.spread.isBatchOpen = false
-        caller.session.pointee.source.isBatchOpen = false
+        caller.session.pointee.openBatch = nil
         caller.session.pointee.refreshNeedsSlowPath()
         batch.close(caller.reply, now: now - waitedMilliseconds)
         batch.hasWaited = waitedMilliseconds > 0

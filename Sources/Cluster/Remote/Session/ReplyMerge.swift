@@ -62,7 +62,7 @@ public enum ReplyMerge: Equatable {
         }
     }
 
-    public init(_ merge: SlotRoute.Merge, order: [Int]) {
+    public init(_ merge: SpreadRule.Merge, order: [Int]) {
         switch merge {
         case .values: self = .values(order: order)
         case .sum: self = .sum

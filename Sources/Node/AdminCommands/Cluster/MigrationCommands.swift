@@ -151,7 +151,7 @@ private func comparedKeys(_ arguments: Arguments, from start: Int) throws(Comman
         throw .syntax
     }
     return try stride(from: start + 1, to: arguments.count, by: 2).map { (index) throws(CommandError) in
-        guard let database = KeyspaceRoute.database(arguments[index]) else { throw .databaseOutOfRange }
+        guard let database = arguments[index].databaseNumber else { throw .databaseOutOfRange }
         return WaitedKey(database: database, name: arguments[index + 1].array)
     }
 }

@@ -59,3 +59,16 @@ public struct SlotMap {
         return PartitionSet(ranges.flatMap { $0.lowerBound / Slots.perPartition...$0.upperBound / Slots.perPartition })
     }
 }
+
+extension Node {
+    /// The MOVED error that sends a cluster client to a node; nil if that has no address for this client.
+    public func redirection(ofSlot slot: Int, to home: UInt8, for session: borrowing Session) -> CommandError? {
+        let entrance = cluster.withLock {
+            $0.peers.lazy.filter { $0.node == home }.compactMap(\.reachableEntrance).first
+        }
+        guard let entrance, case let port = session.isEncrypted ? entrance.tlsPort : entrance.port, port != 0 else {
+            return nil
+        }
+        return .built("MOVED \(slot) \(entrance.host):\(port)")
+    }
+}

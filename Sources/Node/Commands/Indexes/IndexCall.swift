@@ -35,7 +35,7 @@ public final class IndexCall: Equatable {
     public static func == (left: IndexCall, right: IndexCall) -> Bool { left === right }
 
     /// False for FT.DROPINDEX without DD, which so works while a keyspace has no quorum.
-    static func needsDocuments(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
+    public static func needsDocuments(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
         !command.pointee.flags.mayWrite || arguments.count > 2 && arguments.isWord(2, "dd")
     }
 

@@ -104,3 +104,34 @@ extension ByteView {
         return isNegative ? 0 &- value : value
     }
 }
+
+extension ScanCursor {
+    /// The partition at which a SCAN continues, and how many keys it asks for; nil for an invalid call.
+    public static func progress(ofScan arguments: Arguments) -> (partition: Int, count: Int64)? {
+        guard let options = try? ScanOptions(arguments, from: 2, of: nil) else { return nil }
+        return ScanCursor.partition(ofScan: arguments).map { ($0, options.count) }
+    }
+
+    /// The partition at whose start a cursor of SCAN is; nil for any other cursor, and at the end of the scan.
+    public static func partition(beginningAt cursor: ByteView) -> Int? {
+        guard let cursor = cursor.scanCursor.flatMap({ ScanCursor($0) }), cursor.position == 0 else { return nil }
+        return cursor.partition == 0 ? nil : cursor.partition
+    }
+}
+
+/// A SCAN cursor that has passed the CRDT keys. The keyspace takes the place of the partition, after the last one.
+public struct KeyspaceCursor {
+    public let tag: Int
+    /// The cursor within the keyspace.
+    public var inner: UInt64 = 0
+
+    public init(tag: Int) { self.tag = tag }
+
+    public init?(_ number: UInt64) {
+        tag = Int(number >> Partition.positionBits) - Slots.partitionCount
+        inner = number & (1 << Partition.positionBits - 1)
+        guard 0..<KeyspaceID.scanTagCount ~= tag else { return nil }
+    }
+
+    public var number: UInt64 { UInt64(Slots.partitionCount + tag) << Partition.positionBits | inner }
+}

@@ -16,14 +16,10 @@ public enum Route {
     case queue
     /// Ask again later. The client's later commands wait too.
     case wait(WaitReason)
-    /// Append it to the client's batch for the homes of spread data.
-    indirect case forward(SlotRoute)
-    /// Append it to the client's request for the owner of this strong keyspace.
-    case propose(Keyspace)
+    /// Append it to the client's batch for other nodes.
+    indirect case forward(Destination)
     /// Run it in each of these keyspaces, and then ask again.
     case gather([Keyspace])
-    /// Append it to the client's batch for the Redis server whose data is being moved.
-    case source
     case reject(CommandError)
     /// The client speaks HTTP to the RESP port, as a browser does in a cross-protocol attack.
     case disconnect
@@ -34,7 +30,7 @@ public enum WaitReason {
     case node
     /// The client's host has sent too many wrong passwords.
     case passwordBrake
-    /// The command must not overtake the client's open batch for other nodes, or its open request to a strong keyspace.
+    /// The command must not overtake the client's open batch.
     case earlierReplies
 }
 
@@ -97,22 +93,9 @@ struct Admission {
             case .client(let protocolVersion, let loop):
                 if let loop, let reason = try call.reasonToWait(loop, declaredRules) { return .wait(reason) }
                 if node.cluster.source.closedDatabases != 0 { try call.checkClosedDatabases(protocolVersion) }
-                var keyspaces = keyspaces
-                if let migration = loop?.migration,
-                    let route = try call.route(during: migration, &keyspaces, protocolVersion)
+                if keyspaces != nil || loop?.routes != nil || loop?.migration != nil || session.pointee.openBatch != nil
                 {
-                    return route
-                }
-                if let routes = loop?.routes, !session.pointee.spread.isHosted || session.pointee.spread.isRoutedAgain {
-                    if let route = try call.route(by: routes, keyspaces, protocolVersion, isOutOfMemory) {
-                        return route
-                    }
-                } else if let keyspaces, session.pointee.spread.scope == nil,
-                    let route = try call.route(in: keyspaces, protocolVersion, canWait: loop != nil, isOutOfMemory)
-                {
-                    // A flush that cannot finish must not begin with the strong keys.
-                    if case .gather = route, call.isFlush { try call.checkNode(isOutOfMemory) }
-                    return route
+                    if let route = try call.route(in: keyspaces, loop, protocolVersion, isOutOfMemory) { return route }
                 } else {
                     try call.checkClient(protocolVersion)
                 }
@@ -225,40 +208,94 @@ struct Admission {
         if isShortOfMemory, flags.contains(.denyOutOfMemory) { throw .outOfMemory }
     }
 
-    // MARK: A move from Redis
+    // MARK: Other places than this node
 
-    /// Nil for a command that the cluster runs.
+    /// Nil for a command that runs or is queued here, and has passed `checkClient`. This node's reasons to reject writes
+    /// do not apply to the others.
     @inline(never)
-    private func route(during migration: MigrationView, _ keyspaces: inout KeyspaceMap?, _ protocolVersion: UInt8)
-        throws(CommandError) -> Route?
-    {
+    private func route(
+        in keyspaces: KeyspaceMap?, _ loop: LoopConditions?, _ protocolVersion: UInt8, _ isOutOfMemory: () -> Bool
+    ) throws(CommandError) -> Route? {
+        // A home runs what it is sent, but a key may have become strong on the way.
+        let routes = session.pointee.spread.isHosted && !session.pointee.spread.isRoutedAgain ? nil : loop?.routes
+        var topology = Topology(keyspaces: session.pointee.spread.scope == nil ? keyspaces : nil)
+        if keyspaces != nil { topology.indexes = node.indexes }
+        topology.isSpread = routes != nil
+        topology.migration = loop?.migration
+        let destination =
+            hasValidArity ? Router.destination(of: command, arguments, session.pointee, in: topology) : .thisNode
+        if let open = session.pointee.openBatch, !mayFollow(open, to: destination, routes) {
+            return .wait(.earlierReplies)
+        }
         try checkClient(protocolVersion)
-        let target = SourceRoute(command, arguments, session.pointee, in: migration)
-        let isBatchOpen = session.pointee.source.isBatchOpen
-        switch target {
-        case .refused(let error):
-            // Applications define their indexes at every start, and expect this error.
-            let isDefined =
-                arguments.isWord(0, "ft.create")
-                && node.indexes.contents.index(named: arguments[1].array) != nil
-            throw isDefined ? .indexExists : error
-        case .copy, .unaffected:
-            if case .copy = target { keyspaces = nil }
-            return isBatchOpen && !isQueued && command.pointee.reach != .multi ? .wait(.earlierReplies) : nil
-        case .source:
-            // A node that is loading may not know the latest phase.
-            if node.isLoading { throw .loading }
-            if try joinsTransaction() { return .queue }
-            if migration.stance == .holds {
-                if migration.isOverdue { throw .switchIsStuck }
-                return .wait(.node)
-            }
-            let hasOtherBatch = session.pointee.spread.isBatchOpen || session.pointee.strong.openKeyspace != nil
-            let mayWait =
-                if case .wait = command.pointee.spread { true } else { CommandReach.mayBlock(command, arguments) }
-            return hasOtherBatch || isBatchOpen && mayWait ? .wait(.earlierReplies) : .source
+        let route = try route(to: destination, loop, routes, isOutOfMemory)
+        // A node that is loading may not know the latest placement, keyspaces and phase of a migration.
+        if route != nil, node.isLoading { throw .loading }
+        guard case .reject(let error) = route else { return route }
+        SpreadAdmission.count(error, on: node)
+        throw error
+    }
+
+    /// Whether the command can join the open batch. MULTI and queued commands change only the session, so they may run
+    /// ahead of it.
+    private func mayFollow(_ open: BatchPlace, to destination: Destination, _ routes: RouteTable?) -> Bool {
+        if isQueued || command.pointee.reach == .multi { return true }
+        if command.pointee.spread.waitsForPeers || CommandReach.mayBlock(command, arguments) { return false }
+        switch (open, destination) {
+        case (.source, .source): return true
+        case (.keyspace(let id), .keyspace(let keyspace)): return keyspace.id == id
+        case (.homes, .parts(let split)) where split.keyspaces != nil: return false
+        case (.homes, .slot), (.homes, .shared), (.homes, .parts):
+            guard let routes, !command.pointee.spread.describesCopy else { return false }
+            return !SpreadAdmission.hasOtherRoutes(session, node, routes)
+        default: return false
         }
     }
+
+    private func route(
+        to destination: Destination, _ loop: LoopConditions?, _ routes: RouteTable?, _ isOutOfMemory: () -> Bool
+    ) throws(CommandError) -> Route? {
+        switch destination {
+        case .refused(let error):
+            // During a migration, applications still define their indexes at every start, and expect this error.
+            let isDefined =
+                flags.contains(.createsIndex) && node.indexes.contents.index(named: arguments[1].array) != nil
+            return .reject(isDefined ? .indexExists : error)
+        case .source:
+            if try joinsTransaction() { return .queue }
+            guard let migration = loop?.migration, migration.stance == .holds else { return .forward(.source) }
+            return migration.isOverdue ? .reject(.switchIsStuck) : .wait(.node)
+        case .keyspace: return try routeToStrongKeys(.forward(destination), loop, isOutOfMemory)
+        case .parts(let split) where split.keyspaces != nil:
+            return try routeToStrongKeys(.forward(destination), loop, isOutOfMemory)
+        case .keyspaces(let all, then: let rest):
+            let last = try route(to: rest, loop, routes, isOutOfMemory)
+            // A script on this node has to be killable without a quorum.
+            if command.pointee.reach == .kill && node.scripts.isAnyLong || loop == nil && !flags.mayWrite {
+                return last
+            }
+            // A flush that cannot finish must not begin with the strong keys.
+            if case .reject = last { return last }
+            if routes == nil, isFlush { try checkNode(isOutOfMemory) }
+            return try routeToStrongKeys(.gather(all), loop, isOutOfMemory)
+        default:
+            guard let routes, !isQueued else { return nil }
+            return SpreadAdmission(command: command, arguments: arguments, session: session, node: node, routes: routes)
+                .route(to: destination)
+        }
+    }
+
+    private func routeToStrongKeys(_ route: Route, _ loop: LoopConditions?, _ isOutOfMemory: () -> Bool)
+        throws(CommandError) -> Route
+    {
+        if node.isLoading { throw .loading }
+        try checkMemory(flags.union(executed?.flags ?? []), isOutOfMemory)
+        if try joinsTransaction() { return .queue }
+        guard loop != nil else { throw .keyspaceNotOpen }
+        return route
+    }
+
+    // MARK: A migration from Redis
 
     /// A script of another database must not change the copy.
     @inline(never)
@@ -275,7 +312,7 @@ struct Admission {
     {
         let reach = command.pointee.reach
         return reach == .flushAll
-            ? Array(0..<Limits.databasesMax) : [database, KeyspaceRoute.otherDatabase(arguments, reach) ?? database]
+            ? Array(0..<Limits.databasesMax) : [database, arguments.otherDatabase(for: reach) ?? database]
     }
 
     private func writesClosedDatabase(_ command: Command.Reference, _ arguments: Arguments, in database: Int) -> Bool {
@@ -292,75 +329,12 @@ struct Admission {
         // A queued command may follow a SELECT, so its database is known only at EXEC.
         var isRefused = !isQueued && writesClosedDatabase(command, arguments, in: database)
         executed?.forEach { command, arguments in
-            if command.pointee.reach == .select { database = KeyspaceRoute.database(arguments[1]) ?? database }
+            if command.pointee.reach == .select { database = arguments[1].databaseNumber ?? database }
             if writesClosedDatabase(command, arguments, in: database) { isRefused = true }
         }
         guard isRefused else { return }
         try checkClient(protocolVersion)
         throw .cancelledMigration
-    }
-
-    // MARK: Strong keyspaces
-
-    /// Nil for a command that runs here. The reasons to reject CRDT writes do not apply to the others.
-    @inline(never)
-    private func route(in keyspaces: KeyspaceMap, _ protocolVersion: UInt8, canWait: Bool, _ isOutOfMemory: () -> Bool)
-        throws(CommandError)
-        -> Route?
-    {
-        let target =
-            hasValidArity
-            ? KeyspaceRoute.of(command, arguments, session.pointee, in: keyspaces, indexes: node.indexes)
-            : .local
-        if let open = session.pointee.strong.openKeyspace, !joinsRequest(for: open, target) {
-            return .wait(.earlierReplies)
-        }
-        if case .local = target { return nil }
-        if canWait, session.pointee.spread.isBatchOpen, !isQueued { return .wait(.earlierReplies) }
-        // A script on this node has to be killable without a quorum.
-        if command.pointee.reach == .kill, node.scripts.isAnyLong { return nil }
-        if case .spanning = target, isQueued || !canWait && !flags.mayWrite { return nil }
-        try checkClient(protocolVersion)
-        if node.isLoading { throw .loading }
-        try checkMemory(flags.union(executed?.flags ?? []), isOutOfMemory)
-        if try joinsTransaction() { return .queue }
-        switch target {
-        case .refused(let error): throw error
-        case .keyspace(let keyspace) where canWait: return .propose(keyspace)
-        case .spanning(let all) where canWait: return .gather(all)
-        default: throw .keyspaceNotOpen
-        }
-    }
-
-    /// MULTI and queued commands change only the session, so they may run ahead of the request.
-    private func joinsRequest(for open: KeyspaceID, _ target: KeyspaceTarget) -> Bool {
-        if isQueued || command.pointee.reach == .multi { return true }
-        guard case .keyspace(let keyspace) = target else { return false }
-        return keyspace.id == open && !CommandReach.mayBlock(command, arguments)
-    }
-
-    // MARK: Spread data
-
-    /// Nil for a command that runs here, and has passed `checkClient`. This node's reasons to reject writes do not
-    /// apply to the others.
-    @inline(never)
-    private func route(
-        by routes: RouteTable, _ keyspaces: KeyspaceMap?, _ protocolVersion: UInt8,
-        _ isOutOfMemory: () -> Bool
-    ) throws(CommandError) -> Route? {
-        let spread = SpreadAdmission(
-            command: command, arguments: arguments, session: session, node: node, routes: routes)
-        if let keyspaces, let route = try route(in: keyspaces, protocolVersion, canWait: true, isOutOfMemory) {
-            // A flush that cannot finish must not begin with the strong keys.
-            if case .gather = route, case .reject(let error)? = spread.route { throw error }
-            return route
-        }
-        try checkClient(protocolVersion)
-        guard let route = spread.route else { return nil }
-        if node.isLoading { throw .loading }
-        guard case .reject(let error) = route else { return route }
-        SpreadAdmission.count(error, on: node)
-        throw error
     }
 
     // MARK: Waiting

@@ -6,27 +6,27 @@ import A2NodeState
 
 struct AdoptionTrial {
     private let id: KeyspaceID
-    private let map: KeyspaceMap
+    private let topology: Topology
     /// The places that the running command and its scripts have used.
-    private var route: KeyspaceRoute
+    private var router: Router
 
     init(_ keyspace: Keyspace) {
         id = keyspace.id
         // No session has this epoch. A session does not know its watched keys, so they are left out.
-        map = KeyspaceMap([keyspace], epoch: -1)
-        route = KeyspaceRoute(map, database: 0)
+        topology = Topology(keyspaces: KeyspaceMap([keyspace], epoch: -1))
+        router = Router(topology, database: 0)
     }
 
     @inline(never)
     mutating func examine(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, on node: Node
     ) {
-        route = KeyspaceRoute(map, database: session.pointee.database)
+        router = Router(topology, database: session.pointee.database)
         guard session.pointee.isAuthenticated, session.pointee.strong.gathered == nil,
             command.pointee.accepts(argumentCount: arguments.count)
         else { return }
-        route.add(command, arguments)
-        guard case .refused = KeyspaceRoute.of(command, arguments, session.pointee, in: map) else { return }
+        router.add(command, arguments)
+        guard case .refused = Router.destination(of: command, arguments, session.pointee, in: topology) else { return }
         var names = [command.pointee.fullName]
         if command.pointee.flags.contains(.runsTransaction) {
             names = (session.pointee.transaction?.queue.prefix(8) ?? []).map(\.command.pointee.fullName) + names
@@ -38,8 +38,8 @@ struct AdoptionTrial {
     mutating func examineScriptCall(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, on node: Node
     ) {
-        route.add(command, arguments)
-        guard case .refused = route.atomicResult else { return }
+        router.add(command, arguments)
+        guard case .refused = router.keyspaceDestination else { return }
         note(command.pointee.fullName.uppercased() + " in a script", session, on: node)
     }
 

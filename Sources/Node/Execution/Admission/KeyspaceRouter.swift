@@ -52,13 +52,10 @@ public struct KeyspaceRouter: ~Copyable {
     ) -> KeyspaceMap? {
         guard follow(node), let command else { return nil }
         admitsClients = true
-        if !session.pointee.isWatching, session.pointee.spread.watch == nil {
-            session.pointee.strong.watchEpoch = copy.epoch
-        }
         for index in trials.indices { trials[index].examine(command, arguments, session, on: node) }
         if command.pointee.flags.contains(.runsTransaction) {
-            let isPlain = session.pointee.strong.plainGeneration == generation && session.pointee.strong.watch == nil
-            return isPlain && session.pointee.strong.openKeyspace == nil ? nil : copy
+            if case .keyspace = session.pointee.watch { return copy }
+            return session.pointee.strong.plainGeneration == generation ? nil : copy
         }
         let isPlain = isPlain(command, arguments, session.pointee.database)
         if session.pointee.transaction == nil {
@@ -66,16 +63,19 @@ public struct KeyspaceRouter: ~Copyable {
         } else if !isPlain {
             session.pointee.strong.plainGeneration = 0
         }
-        return isPlain && session.pointee.strong.openKeyspace == nil ? nil : copy
+        return isPlain ? nil : copy
     }
 
-    /// Whether the watched keys may have changed sides, for a transaction that runs on CRDT keys.
+    /// That of the map under which the client's command was admitted.
+    public var epoch: Int { copy.epoch }
+
+    /// Whether the watched keys may be elsewhere, for a transaction that runs on this executor's partitions.
     func hasLostWatch(_ session: UnsafeMutablePointer<Session>) -> Bool {
-        session.pointee.strong.watch != nil
-            || admitsClients && session.pointee.isWatching && session.pointee.strong.watchEpoch != copy.epoch
+        guard case .thisNode(let epoch) = session.pointee.watch else { return session.pointee.watch != nil }
+        return admitsClients && epoch != copy.epoch
     }
 
-    /// True only where `KeyspaceRoute` would find no keyspace.
+    /// True only where `Router` would find no keyspace.
     private func isPlain(_ command: Command.Reference, _ arguments: Arguments, _ database: Int) -> Bool {
         if command.pointee.hasSingleKey {
             return arguments.count <= command.pointee.firstKey
@@ -128,16 +128,16 @@ public struct KeyspaceRouter: ~Copyable {
             }
             if isPlain(command, arguments, session.pointee.database) { return nil }
         }
-        var keyspaceRoute = KeyspaceRoute(scope?.map ?? copy, database: session.pointee.database)
-        keyspaceRoute.add(command, arguments)
-        switch keyspaceRoute.atomicResult {
+        var router = Router(Topology(keyspaces: scope?.map ?? copy), database: session.pointee.database)
+        router.add(command, arguments)
+        switch router.keyspaceDestination {
         case .refused(let error): return .failed(error)
-        case .local, .spanning: return scope != nil && keyspaceRoute.touchesCRDTKeys ? .failed(.crossKeyspace) : nil
         case .keyspace(let keyspace):
             if scope != nil { return nil }
             guard !hasKeys, case .allowed = session.pointee.strong.redirect else { return .failed(.crossKeyspace) }
             session.pointee.strong.redirect = .to(keyspace)
             return .redirected
+        default: return scope != nil && router.touchesCRDTKeys ? .failed(.crossKeyspace) : nil
         }
     }
 }

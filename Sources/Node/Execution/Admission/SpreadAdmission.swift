@@ -14,34 +14,30 @@ public struct SpreadAdmission {
 
     private var flags: CommandFlags { command.pointee.flags }
     private var mayRedirect: Bool { !session.pointee.spread.seesWholeKeyspace }
-    private var isQueued: Bool { session.pointee.transaction != nil && !flags.contains(.notQueued) }
 
-    /// Nil if the command runs or is queued here.
-    var route: Route? {
-        // MIGRATE has run at the owner of its strong keys.
-        if session.pointee.strong.gathered != nil, command.pointee.reach == .migrate { return nil }
-        let slotRoute = SlotRoute(command, arguments, session.pointee)
-        if case .refused(let error) = slotRoute { return .reject(error) }
-        if isQueued { return nil }
-        if session.pointee.spread.isBatchOpen { return joinBatch(slotRoute) }
-        switch slotRoute {
-        case .nodeAsked, .refused: return runHere(PartitionSet(StoredCode.partition), confinement: .noKey)
-        case .shared(let slot): return keepsStateAtHome ? .forward(slotRoute) : runHere(slot: slot)
+    /// Nil if the command runs here.
+    func route(to destination: Destination) -> Route? {
+        // Commands for this node's own partitions join too, so that the parts of a pipeline run side by side.
+        if session.pointee.openBatch != nil { return command.pointee.reach == .multi ? nil : .forward(destination) }
+        switch destination {
+        case .thisNode: return runHere(PartitionSet(StoredCode.partition), confinement: .noKey)
+        case .keyspace, .keyspaces, .source, .refused: preconditionFailure("a destination is not of spread data")
+        case .shared(let slot): return keepsStateAtHome ? .forward(destination) : runHere(slot: slot)
         case .slot(let slot): return route(slot: slot)
-        case .split(_, let step):
+        case .parts(let split):
             var partitions = PartitionSet()
-            for index in stride(from: 1, to: arguments.count - command.pointee.sharedArgumentCount, by: step) {
+            for index in stride(from: 1, to: arguments.count - command.pointee.sharedArgumentCount, by: split.step) {
                 partitions.insert(Slots.partition(of: arguments[index]))
             }
             if partitions.intersects(routes.down) { return .reject(.clusterDown) }
-            return partitions.isSubset(of: local) ? runHere(partitions, confinement: .noKey) : .forward(slotRoute)
+            return partitions.isSubset(of: local) ? runHere(partitions, confinement: .noKey) : .forward(destination)
         // A script on this node has to be killable whatever has happened to the others.
         case .everyHome(.anySucceeds) where node.scripts.isAnyLong || !routes.down.isEmpty: return nil
         case .everyHome, .scan:
-            if mayRedirect, node.cluster.routing.listsOwnSlots, SlotRoute.isSentToEveryNode(command) { return nil }
-            if case .everyHome = slotRoute, !routes.down.isEmpty { return .reject(.clusterDown) }
-            return .forward(slotRoute)
-        case .writtenHomes, .token: return .forward(slotRoute)
+            if mayRedirect, node.cluster.routing.listsOwnSlots, command.pointee.spread.isSentToEveryNode { return nil }
+            if case .everyHome = destination, !routes.down.isEmpty { return .reject(.clusterDown) }
+            return .forward(destination)
+        case .writtenHomes, .token: return .forward(destination)
         }
     }
 
@@ -61,24 +57,12 @@ public struct SpreadAdmission {
             || session.pointee.spread.readsAtAnyHolder || !routes.down.isEmpty
     }
 
-    /// Commands for this node's own partitions join too, so that the parts of a pipeline run side by side.
-    private func joinBatch(_ slotRoute: SlotRoute) -> Route? {
-        if command.pointee.reach == .multi { return nil }
-        let hasOtherRoutes = Self.hasOtherRoutes(session, node, routes) || SlotRoute.describesCopy(command)
-        switch slotRoute {
-        case .slot, .shared, .split:
-            return hasOtherRoutes || CommandReach.mayBlock(command, arguments)
-                ? .wait(.earlierReplies) : .forward(slotRoute)
-        default: return .wait(.earlierReplies)
-        }
-    }
-
     private func route(slot: Int) -> Route? {
         let partition = slot / Slots.perPartition
         if local.contains(partition) { return keepsStateAtHome ? .forward(.slot(slot)) : runHere(slot: slot) }
         if routes.down.contains(partition) { return .reject(.clusterDown) }
         // The client would not repeat its WATCH at the other node.
-        guard mayRedirect, node.cluster.routing.redirects, session.pointee.spread.watch == nil,
+        guard mayRedirect, node.cluster.routing.redirects, session.pointee.watch == nil,
             let home = routes.steadyHome(of: partition),
             let moved = node.redirection(ofSlot: slot, to: home, for: session.pointee)
         else { return .forward(.slot(slot)) }
@@ -87,12 +71,12 @@ public struct SpreadAdmission {
 
     private var local: PartitionSet {
         let readsAnywhere = session.pointee.spread.readsAtAnyHolder && flags.contains(.readOnly)
-        return readsAnywhere || SlotRoute.describesCopy(command) ? routes.served : routes.atHome
+        return readsAnywhere || command.pointee.spread.describesCopy ? routes.served : routes.atHome
     }
 
     /// WATCH, MIGRATE and blocking commands go through the loopback, so that a change of home finds them all there.
     private var keepsStateAtHome: Bool {
-        if flags.contains(.runsTransaction) { return session.pointee.spread.watch != nil }
+        if flags.contains(.runsTransaction) { return session.pointee.watch != nil }
         return !flags.isDisjoint(with: [.notQueued, .noMulti]) || CommandReach.mayBlock(command, arguments)
     }
 

@@ -45,7 +45,7 @@ extension Executor {
             reply.pointee.queued()
         case (.reject(let error), _): reject(error, command: command, reply: reply, session: session)
         case (.disconnect, _): return .close
-        case (.run, nil), (.queue, nil), (.wait, _), (.forward, _), (.propose, _), (.gather, _), (.source, _): break
+        case (.run, nil), (.queue, nil), (.wait, _), (.forward, _), (.gather, _): break
         }
         return .none
     }
@@ -96,9 +96,7 @@ extension Executor {
             session.pointee.transaction = nil
             session.pointee.refreshNeedsSlowPath()
             unwatch(session)
-            if error.isOfRouting { return refuse(error, reply, of: command, user: user) }
-            let prefix = Array("EXECABORT Transaction discarded because of: ".utf8)
-            return refuse(.bytes(prefix + error.text.drop { $0 == UInt8(ascii: "-") }), reply, of: command, user: user)
+            return refuse(error.discardingTransaction, reply, of: command, user: user)
         }
         session.pointee.transaction?.breakOff()
         refuse(error, reply, of: command, user: user)
@@ -144,6 +142,15 @@ extension Executor {
             : session.pointee.transaction == nil && command.pointee.reach == .multi
         guard isPlain, arguments.count == 1 else { return nil }
         return .some(run(command, arguments, reply: reply, session: session))
+    }
+}
+
+extension CommandError {
+    /// The reply to an EXEC that is rejected for this reason.
+    public var discardingTransaction: CommandError {
+        if isOfRouting { return self }
+        return .bytes(
+            Array("EXECABORT Transaction discarded because of: ".utf8) + text.drop { $0 == UInt8(ascii: "-") })
     }
 }
 

@@ -148,25 +148,23 @@ extension Executor {
             session.pointee.watchedPartitions.insert(partition)
             session.pointee.watchedBytes += key.count + Session.registrationBytes
         }
+        session.pointee.noteWatch(at: .thisNode(epoch: keyspaces.epoch))
         reply.pointee.ok()
         return .none
     }
 
     /// UNWATCH; also used by DISCARD, EXEC, RESET and when a connection closes.
     public mutating func unwatch(_ session: UnsafeMutablePointer<Session>) {
-        session.pointee.strong.watch = nil
-        session.pointee.spread.watch = nil
-        if exchange(&session.pointee.source.isWatching, with: false) { session.pointee.refreshNeedsSlowPath() }
+        if session.pointee.watch.take() == .source { session.pointee.refreshNeedsSlowPath() }
         session.pointee.watchedBytes = 0
-        guard session.pointee.isWatching else { return }
+        guard !session.pointee.watchedPartitions.isEmpty else { return }
         session.pointee.watchedPartitions.forEach { run(.unwatch(client: session.pointee.id), in: $0) }
         session.pointee.watchedPartitions = PartitionSet()
     }
 
     /// Whether a key that the client watches has been written since. The partitions must be locked.
     private func hasFailedWatch(_ session: UnsafeMutablePointer<Session>) -> Bool {
-        // The data is no longer spread, and the node that watched is not asked any more.
-        var hasFailed = session.pointee.spread.watch != nil || keyspaces.hasLostWatch(session)
+        var hasFailed = keyspaces.hasLostWatch(session)
         session.pointee.watchedPartitions.forEach {
             if partitions[$0].pointee.watchFailed(client: session.pointee.id, &context.pointee) { hasFailed = true }
         }

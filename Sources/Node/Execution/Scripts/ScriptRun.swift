@@ -55,7 +55,7 @@ struct ScriptCaller {
     fileprivate func leavesSlot(_ command: Command.Reference, _ arguments: Arguments, on node: Node) -> Interruption? {
         let confinement = session.pointee.spread.confinement
         guard confinement != .anyKey, node.cluster.holdings.isSpread else { return nil }
-        return SlotRoute.refusal(of: command, arguments, inScript: confinement).map(Interruption.failed)
+        return Router.refusal(of: command, arguments, inScript: confinement).map(Interruption.failed)
     }
 }
 

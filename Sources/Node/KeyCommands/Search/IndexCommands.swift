@@ -12,7 +12,7 @@ private let aliasConflict: StaticString = "the later write of an alias wins"
 
 let indexCommands: [Command] = [
     Command(
-        name: "FT.CREATE", arity: -5, impact: .administers, flags: [defines, .denyOutOfMemory],
+        name: "FT.CREATE", arity: -5, impact: .administers, flags: [defines, .denyOutOfMemory, .createsIndex],
         arguments: """
             index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] [LANGUAGE language] [SCORE score] \
             [STOPWORDS count [word ...]] SCHEMA field [AS name] <TEXT | TAG | NUMERIC | GEO | VECTOR> [option ...]

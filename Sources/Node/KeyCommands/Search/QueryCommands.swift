@@ -39,7 +39,7 @@ let queryCommands: [Command] = [
         since: "8.0.0", group: "search", complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "DEL", arity: 4, flags: [.readOnly, .noScript], arguments: "index cursor",
+                name: "DEL", arity: 4, flags: [.readOnly, .noScript, .usesCursor], arguments: "index cursor",
                 summary: "Frees the rows that a cursor still has.", since: "8.0.0", group: "search",
                 handler: deleteCursor),
             Command(
@@ -47,7 +47,8 @@ let queryCommands: [Command] = [
                 summary: "Lists the subcommands with their arguments.", since: "8.0.0", group: "search",
                 handler: cursorHelp),
             Command(
-                name: "READ", arity: -4, flags: [.readOnly, .noScript], arguments: "index cursor [COUNT rows]",
+                name: "READ", arity: -4, flags: [.readOnly, .noScript, .usesCursor],
+                arguments: "index cursor [COUNT rows]",
                 summary:
                     "Replies with the next rows of a cursor. Only the node and the user that opened it can read it.",
                 since: "8.0.0", group: "search", complexity: "O(N) for N rows.", tips: "nondeterministic_output",

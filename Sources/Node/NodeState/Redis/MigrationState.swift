@@ -178,14 +178,29 @@ public struct MigrationOutcome: Sendable {
     public init() {}
 }
 
-/// A session's part in forwarding to the source.
-public struct SourceSession: Sendable {
-    public var isBatchOpen = false
-    public var isWatching = false
-    /// That of a restricted user, whose scripts have to run at the source with that user's rights.
-    public var password: [UInt8] = []
+/// A migration as one event loop sees it.
+public struct MigrationView {
+    public var databases = DatabaseMap.whole
+    public var stance = MigrationStance.serves
+    /// Commands have been held for longer than strong-timeout.
+    public var isOverdue = false
 
-    public var isInvolved: Bool { isBatchOpen || isWatching }
+    public init() {}
+
+    public func diverts(_ database: Int) -> Bool { stance != .serves && databases.source(of: database) != nil }
+}
+
+extension CommandError {
+    public static let crossesMigration = CommandError.fixed(
+        "ERR While a database moves from Redis, no command or transaction can use it together with another database or with the node's own state: send these commands separately, or finish a2 migrate first"
+    )
+    public static let needsSwitch = CommandError.fixed(
+        "ERR This command cannot be forwarded to Redis: finish a2 migrate first")
+    public static let cancelledMigration = CommandError.fixed(
+        "READONLY This database is the stale copy of a cancelled move from Redis: use the old server, or open the copy with REPLICAOF NO ONE"
+    )
+    public static let switchIsStuck = CommandError.fixed(
+        "TRYAGAIN The switch between Redis and this cluster has not finished; see a2 cluster status")
 }
 
 /// A cursor of the source in the form that clients get. a2's own cursors are lower, so a scan that continues on the

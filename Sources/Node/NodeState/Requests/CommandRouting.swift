@@ -1,4 +1,5 @@
 /// The columns of a command's row that decide where it runs. Most rows have the defaults, which follow from their keys.
+import A2Base
 
 /// The data that a command needs beyond the keys that it names.
 public enum CommandReach: Sendable {
@@ -38,4 +39,91 @@ public enum SpreadRule: Sendable {
     case split(Merge, step: Int)
     case everyHome(Merge)
     case scan, clusterScan, slotScan, wait, token, keyless
+}
+
+extension CommandReach {
+    /// Whether a call may need all keyspaces of a database or of the node, and the CRDT keys too.
+    public var maySpanKeyspaces: Bool {
+        switch self {
+        case .keysMatching, .randomKey, .scan, .flushDatabase, .flushAll, .index, .kill, .digest, .drop, .migrate: true
+        default: false
+        }
+    }
+}
+
+extension SpreadRule {
+    /// Whether a command with a single key may run wherever that key's home is.
+    public var followsKey: Bool { if case .keys = self { true } else { false } }
+
+    /// Whether any node that serves the key answers for itself.
+    public var describesCopy: Bool { if case .copy = self { true } else { false } }
+
+    public var waitsForPeers: Bool { if case .wait = self { true } else { false } }
+
+    /// Whether cluster clients send the command to every node and combine the replies.
+    public var isSentToEveryNode: Bool {
+        switch self {
+        case .scan, .everyHome(.concatenation), .everyHome(.sum), .everyHome(.anySucceeds): true
+        default: false
+        }
+    }
+
+    /// Whether the command names no key, and covers the partitions of `SpreadSession.scope` at each home. It then
+    /// cannot be part of a transaction or a script.
+    public var needsSeveralNodes: Bool {
+        switch self {
+        case .everyHome, .scan, .clusterScan, .slotScan, .wait, .token: true
+        default: false
+        }
+    }
+
+    /// Whether strong keys may be among the parts. MSET is not split, because its callers expect all or nothing.
+    public var splitsAcrossKeyspaces: Bool {
+        switch self {
+        case .split(.values, _), .split(.sum, _): true
+        default: false
+        }
+    }
+}
+
+/// What becomes of a command while its database is forwarded to the Redis server that is being migrated.
+public enum SourceRule {
+    case unaffected
+    /// The command reads this cluster's copy, which has only CRDT keys.
+    case copy
+    case source
+    case refused
+}
+
+extension CommandSpec.Reference {
+    public var sourceRule: SourceRule {
+        let flags = pointee.flags
+        // Redis lacks a2's own commands.
+        if ByteView(pointee.name).raw.starts(with: "A2.".utf8) || pointee.reach == .crdtKeys {
+            return flags.contains(.write) ? .refused : pointee.hasKeys ? .copy : .unaffected
+        }
+        // A cursor is at the source, which has run its aggregation.
+        if pointee.spread.waitsForPeers || flags.contains(.usesCursor) { return .source }
+        // Subscriptions stay here, and `MigrationMember` brings them the source's messages.
+        if flags.contains(.pubsub) { return flags.mayWrite ? .source : .unaffected }
+        switch pointee.reach {
+        case .thisNode where flags.contains(.managesFunctions): return flags.mayWrite ? .source : .unaffected
+        case .thisNode where flags.contains(.write): return .refused
+        case .thisNode, .anyNode, .multi, .select, .debug, .digest, .export, .drop: return .unaffected
+        default: return .source
+        }
+    }
+
+    /// Such a command uses keys that it does not name, so the source has to check the rules of a restricted user.
+    public var needsLoginAtSource: Bool {
+        [.script, .sort, .index].contains(pointee.reach) || pointee.flags.contains(.usesCursor)
+    }
+
+    /// Such a command must not run at the source with the node's login, so no forwarded transaction may contain it.
+    public var managesServer: Bool {
+        if pointee.spread.waitsForPeers { return false }
+        return pointee.flags.contains(.admin)
+            || pointee.reach == .thisNode
+                && pointee.flags.isDisjoint(with: [.informative, .managesFunctions, .notQueued])
+    }
 }

@@ -78,6 +78,10 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let freesDisk = CommandFlags(rawValue: 1 << 50)
     /// A script that writes what this command has read relies on no other node doing the same; see `ClaimJournal`.
     public static let guardsScriptWrites = CommandFlags(rawValue: 1 << 52)
+    /// Reads or frees the rows that an aggregation has left.
+    public static let usesCursor = CommandFlags(rawValue: 1 << 53)
+    /// Fails if its first argument names an index that exists.
+    public static let createsIndex = CommandFlags(rawValue: 1 << 54)
     /// Only looks at its keys, or replaces them whole, so the values of cold keys may stay on disk.
     public static let ignoresValues = CommandFlags(rawValue: 1 << 55)
     /// A call may be recorded in the `AuditLog`. This flag follows from the row's `CommandImpact`.

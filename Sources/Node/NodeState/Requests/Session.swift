@@ -29,7 +29,10 @@ public struct Session: ~Copyable {
     public var transaction: Transaction?
     /// The previous transaction object, kept for reuse.
     private var formerTransaction: Transaction?
-    /// Partitions in which this client watches a key.
+    /// The commands that are being collected for other nodes. Later commands join them, or wait for their replies.
+    public var openBatch: BatchPlace?
+    public var watch: WatchPlace?
+    /// The partitions of this node that have registered a watched key of this client.
     public var watchedPartitions = PartitionSet()
     public var watchedBytes = 0
     public var replyMode = ReplyMode.on
@@ -45,7 +48,8 @@ public struct Session: ~Copyable {
     public var consistency: Consistency?
     public var spread = SpreadSession()
     public var tokens = TokenSession()
-    public var source = SourceSession()
+    /// That of a restricted user, whose scripts have to run at the source of a migration with that user's rights.
+    public private(set) var sourcePassword: [UInt8] = []
     /// The hash of the key of the last ZRANGE or LRANGE. A removal from that key takes a job.
     public var rangeKeyHash: UInt64 = 0
     /// Set by REPLCONF, for the SYNC or PSYNC that follows.
@@ -82,7 +86,7 @@ public struct Session: ~Copyable {
         // Read before the user: once loading has finished, the directory has the cluster's users.
         let isLoading = node.isLoading
         tokens = TokenSession()
-        source.password = []
+        sourcePassword = []
         user = node.users.standard
         isAuthenticated = user.admitsAll
         isOnProbation = isLoading && isAuthenticated
@@ -90,7 +94,7 @@ public struct Session: ~Copyable {
     }
 
     public mutating func logIn(as user: User, password: ByteView = .empty, on node: Node) {
-        source.password = user.access == nil ? [] : password.array
+        sourcePassword = user.access == nil ? [] : password.array
         self.user = user
         isAuthenticated = true
         isOnProbation = user.admitsAll && (isOnProbation || node.isLoading)
@@ -105,8 +109,8 @@ public struct Session: ~Copyable {
         defer { needsSlowPath = isUnusual || transaction != nil }
         isUnusual =
             !isAuthenticated || replyMode != .on || isMonitor || isNoTouch || isNoEvict
-            || isSubscribed || tracking != nil || strong.openKeyspace != nil || (consistency ?? .local) != .local
-            || spread.isBatchOpen || source.isInvolved
+            || isSubscribed || tracking != nil || (consistency ?? .local) != .local || openBatch != nil
+            || watch == .source
     }
 
     public mutating func beginTransaction() {
@@ -130,8 +134,6 @@ public struct Session: ~Copyable {
     public var isLocal: Bool {
         address.starts(with: "127.".utf8) || address.starts(with: "[::1]:".utf8) || address.starts(with: "/".utf8)
     }
-
-    public var isWatching: Bool { !watchedPartitions.isEmpty }
 }
 
 extension PartitionArray {

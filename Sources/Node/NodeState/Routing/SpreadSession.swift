@@ -9,14 +9,10 @@ public struct SpreadSession: Sendable {
         case slot(Int)
     }
 
-    /// Commands are being appended to a batch for other nodes.
-    public var isBatchOpen = false
     /// READONLY: any holder of a partition may answer reads.
     public var readsAtAnyHolder = false
     /// The client is not cluster-aware: it never gets MOVED, and SCAN, KEYS and DBSIZE cover all slots.
     public var seesWholeKeyspace = false
-    /// The slot of the client's watched keys. Shared ones are watched on this node, the others at their home.
-    public var watch: (slot: Int, isShared: Bool)?
     /// The partitions that its commands have written without being forwarded, for WAIT.
     public var written = PartitionSet()
     public var confinement = Confinement.anyKey

@@ -160,7 +160,8 @@ extension ByteReader {
 
 extension CommandError {
     public static let crossKeyspace = CommandError.fixed(
-        "CROSSKEYSPACE Keys in request don't belong to the same strong keyspace, or mix strong and CRDT keys")
+        "CROSSKEYSPACE Keys in request don't belong to the same strong keyspace, or mix strong and CRDT keys: use them in separate commands, or give them one strong prefix"
+    )
     public static let keyspaceNotOpen = CommandError.fixed(
         "TRYAGAIN The strong keyspace is being created or dropped, or this node has not heard of it yet")
     public static let noQuorum = CommandError.fixed(

@@ -35,11 +35,6 @@ public struct StrongSession: Sendable {
     }
 
     public var readMode = ReadMode.consistent
-    public var watch: KeyspaceID?
-    /// The `KeyspaceMap.epoch` of the client's first WATCH of CRDT keys.
-    public var watchEpoch = 0
-    /// The keyspace of the request to which the client's commands are being appended.
-    public var openKeyspace: KeyspaceID?
     /// The keyspaces' replies to the next command, which spans them and the CRDT keys.
     public var gathered: [[UInt8]]?
     /// The `KeyspaceDirectory.generation` under which no command since MULTI has come near a keyspace; otherwise 0.

@@ -272,7 +272,7 @@ final class ShardFollower {
         {
             return Outcome()
         }
-        if let other = KeyspaceRoute.namedDatabase(arguments, command.pointee.reach),
+        if let other = arguments.namedDatabase(for: command.pointee.reach),
             isMigrated(database) || isMigrated(other)
         {
             return Outcome(error: "it names a database, and only some databases are moved")

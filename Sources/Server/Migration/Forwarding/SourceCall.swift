@@ -49,7 +49,7 @@ struct SourceCall {
             }
         }
         if command.pointee.reach == .select {
-            selectedDatabase = KeyspaceRoute.database(arguments[1]) ?? selectedDatabase
+            selectedDatabase = arguments[1].databaseNumber ?? selectedDatabase
         }
         if flags.contains(.runsScript) { scriptArguments.append(commands[commands.count - 1][1]) }
         // Any shard answers a query for its whole cluster.

@@ -29,7 +29,7 @@ public struct WorkloadObserver {
                 var keys: [[UInt8]] = []
                 command.pointee.forEachKey(arguments) { index, _ in keys.append(words[index]) }
                 allKeys += keys
-                if isTransaction, !isScript, SourceRoute.managesServer(command) {
+                if isTransaction, !isScript, command.managesServer {
                     managingCommand = command.pointee.fullName
                 }
                 var kind = kind(of: command, arguments, keys: keys, isAlone: commands.count == 1)
@@ -68,7 +68,7 @@ public struct WorkloadObserver {
             (start..<arguments.count).contains { index in names.contains { arguments.isWord(index, $0) } }
         }
         let reach = command.pointee.reach
-        if reach == .flushAll || reach == .select && !isAlone || KeyspaceRoute.namedDatabase(arguments, reach) != nil {
+        if reach == .flushAll || reach == .select && !isAlone || arguments.namedDatabase(for: reach) != nil {
             return .acrossDatabases
         }
         if reach == .watch {

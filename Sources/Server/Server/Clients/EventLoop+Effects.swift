@@ -60,7 +60,7 @@ extension EventLoop {
         }
         switch (route, found) {
         case (.reject, _): session.pointee.keyMigration = nil
-        case (.run, let found?), (.propose, let found?), (.forward, let found?), (.source, let found?):
+        case (.run, let found?), (.forward, let found?):
             if let hosted {
                 hosted.scriptCalls += executor.monitoredCalls.take() ?? []
             } else if monitors.isWanted {
@@ -145,7 +145,7 @@ extension EventLoop {
             loop.refusal = connection.pointee.refusal.take()
             if loop.refusal != nil { node.memory.countRefusedWrite() }
             spread.describe(in: &loop)
-            if node.cluster.source.isMigrating || connection.session.pointee.source.isInvolved {
+            if node.cluster.source.isMigrating || connection.session.pointee.usesSource {
                 loop.migration = moveView(for: connection.session)
             }
         }

@@ -134,7 +134,7 @@ final class QuorumClient {
         var write: Write?
         // A script without KEYS may have turned out to belong to a strong keyspace.
         if case .admitted(let scope) = stage, case .run = route, scope.writes,
-            connection.session.pointee.strong.openKeyspace == nil
+            connection.session.pointee.openBatch == nil
         {
             if writes.isEmpty {
                 mark = start

@@ -22,10 +22,10 @@ extension EventLoop {
     func runAtHome(_ item: Batch.Prepared, arguments: Arguments, connection: UnsafeMutablePointer<ClientConnection>)
         -> Bool
     {
-        guard !spread.wasLoading, let command = item.command, item.partition >= 0, SlotRoute.followsKey(command),
+        guard !spread.wasLoading, let command = item.command, item.partition >= 0, command.pointee.spread.followsKey,
             connection.pointee.refusal == nil
         else { return runSlowPath(item.command, arguments: arguments, connection: connection) }
-        if connection.session.pointee.spread.isBatchOpen, item.partition != StoredCode.partition, !isWatched,
+        if connection.session.pointee.openBatch == .homes, item.partition != StoredCode.partition, !isWatched,
             !SpreadAdmission.hasOtherRoutes(connection.session, node, spread.routes),
             remote.appendPlainly(command, arguments, from: connection.caller, executor: &executor)
         {
@@ -72,20 +72,15 @@ extension EventLoop {
             session.pointee.strong.redirect = .allowed
         }
         let effect = executor.follow(route, command, arguments, reply: connection.reply, session: session)
-        if case .source = route, let command {
+        guard let command else { return effect }
+        if case .forward(let destination) = route {
             // No other node counts it.
-            executor.statistics.count(command.pointee.index, ticks: 0)
-            remote.append(command, arguments, route: route, from: connection.caller, executor: &executor)
+            if case .source = destination { executor.statistics.count(command.pointee.index, ticks: 0) }
+            remote.append(command, arguments, for: destination, from: connection.caller, executor: &executor)
         }
-        guard hasKeyspaces || spread.isActive, let command else { return effect }
-        var route = route
+        guard hasKeyspaces else { return effect }
         if case .to(let keyspace) = exchange(&session.pointee.strong.redirect, with: .refused) {
-            route = .propose(keyspace)
-        }
-        switch route {
-        case .forward, .propose:
-            remote.append(command, arguments, route: route, from: connection.caller, executor: &executor)
-        default: break
+            remote.append(command, arguments, for: .keyspace(keyspace), from: connection.caller, executor: &executor)
         }
         session.pointee.strong.gathered = nil
         return effect
@@ -313,7 +308,7 @@ extension EventLoop {
             let isAffected = keys.contains { key in
                 key.name.withView { map.keyspace(of: $0, database: key.database) } != nil
             }
-            if isAffected, !keyspaces.faults.contains(.leavesWaiters) { migration(waiter, of: connection, by: map) }
+            if isAffected, !keyspaces.faults.contains(.leavesWaiters) { reroute(waiter, of: connection, by: map) }
             if !waiter.isClaimed { waiterCount += 1 }
         }
         if hasConverted {
@@ -326,19 +321,21 @@ extension EventLoop {
     }
 
     /// Continues the wait elsewhere, with the time that is left.
-    func continueWait(_ waiter: Waiter, of connection: UnsafeMutablePointer<ClientConnection>, by route: Route) {
+    func continueWait(
+        _ waiter: Waiter, of connection: UnsafeMutablePointer<ClientConnection>, at destination: Destination
+    ) {
         guard withdraw(waiter) else { return }
-        waiter.command.forEach { remote.append($0, $1, route: route, from: connection.caller, executor: &executor) }
+        waiter.command.forEach { remote.append($0, $1, for: destination, from: connection.caller, executor: &executor) }
         sendBatch(of: connection, waitedMilliseconds: steadyMilliseconds - waiter.startMilliseconds)
     }
 
-    private func migration(_ waiter: Waiter, of connection: UnsafeMutablePointer<ClientConnection>, by map: KeyspaceMap)
-    {
+    private func reroute(_ waiter: Waiter, of connection: UnsafeMutablePointer<ClientConnection>, by map: KeyspaceMap) {
         waiter.command.forEach { command, arguments in
-            switch KeyspaceRoute.of(command, arguments, connection.session.pointee, in: map) {
-            case .keyspace(let keyspace): continueWait(waiter, of: connection, by: .propose(keyspace))
+            switch Router.destination(of: command, arguments, connection.session.pointee, in: Topology(keyspaces: map))
+            {
+            case .keyspace(let keyspace): continueWait(waiter, of: connection, at: .keyspace(keyspace))
             case .refused(let error): cancelWait(of: connection, .error(error))
-            case .local, .spanning: break
+            default: break
             }
         }
     }

@@ -40,7 +40,7 @@ extension EventLoop {
                 && source.migration.diverts(connection.session.pointee.database)
             switch connection.pointee.suspension {
             case .keys(let waiter):
-                if isMigrated { continueWait(waiter, of: connection, by: .source) }
+                if isMigrated { continueWait(waiter, of: connection, at: .source) }
                 if !waiter.isClaimed { waiterCount += 1 }
             case .thread, .keyMigration, .walk, .tokens:
                 let flags = connection.pointee.lastCommand?.pointee.flags ?? []

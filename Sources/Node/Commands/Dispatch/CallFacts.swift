@@ -1,0 +1,74 @@
+/// What the arguments of a call say about the data that it needs, before its handler has read them.
+import A2Base
+import A2Keyspace
+import A2NodeState
+import A2RESP
+
+extension CommandReach {
+    public static func mayBlock(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
+        guard command.pointee.flags.contains(.blocking) else { return false }
+        return !command.pointee.flags.contains(.blocksByOption) || hasStreamOption("block", arguments)
+    }
+
+    /// Whether a blocked client can become ready without a write, as pending entries grow idle.
+    public static func waitsForTime(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
+        command.pointee.flags.contains(.blocksByOption) && hasStreamOption("claim", arguments)
+    }
+
+    private static func hasStreamOption(_ word: StaticString, _ arguments: Arguments) -> Bool {
+        (0..<arguments.streamKeys.lowerBound).contains { arguments.isWord($0, word) }
+    }
+}
+
+extension Arguments {
+    /// The destination of MOVE or COPY. The handler rejects an invalid one.
+    public func otherDatabase(for reach: CommandReach) -> Int? {
+        namedDatabase(for: reach).flatMap { $0 < Limits.databasesMax ? $0 : nil }
+    }
+
+    /// The destination of MOVE or COPY on a Redis server, which may have more databases than a2.
+    public func namedDatabase(for reach: CommandReach) -> Int? {
+        func number(at index: Int) -> Int? { self[index].canonicalInteger.flatMap { $0 >= 0 ? Int($0) : nil } }
+        if reach == .move { return number(at: 2) }
+        guard reach == .copy, let option = (3..<Swift.max(count - 1, 3)).last(where: { isWord($0, "db") }) else {
+            return nil
+        }
+        return number(at: option + 1)
+    }
+
+    /// Visits what precedes the `*` in each pattern of SORT.
+    public func forEachSortPrefix(_ body: (ByteView) -> Void) {
+        for index in 2..<Swift.max(count - 1, 2) where isWord(index, "by") || isWord(index, "get") {
+            if let star = self[index + 1].firstIndex(of: UInt8(ascii: "*")) { body(self[index + 1].slice(0, star)) }
+        }
+    }
+}
+
+extension ByteView {
+    public var databaseNumber: Int? {
+        canonicalInteger.flatMap { 0..<Int64(Limits.databasesMax) ~= $0 ? Int($0) : nil }
+    }
+
+    /// The bytes with which every match of this glob pattern begins.
+    public var literalPrefix: ByteView { slice(0, raw.firstIndex { "*?[\\".utf8.contains($0) } ?? count) }
+
+    /// Whether every node of a spread cluster holds the key with this name.
+    public var isSharedKey: Bool { Slots.tag(of: self) == ByteView("a2") }
+}
+
+extension Invocation {
+    public func overlapsStrongKeyspace(_ prefix: ByteView) -> Bool {
+        !node.cluster.keyspaces.map.keyspaces(overlapping: prefix, database: session.database).isEmpty
+    }
+
+    /// The partitions whose keys KEYS, SCAN and DBSIZE report; nil for all.
+    public var listedPartitions: PartitionSet? {
+        if partitions.isSingle { return nil }
+        if let scope = session.spread.scope { return scope }
+        guard node.cluster.routing.listsOwnSlots, !session.spread.seesWholeKeyspace else { return nil }
+        return SlotMap(node, for: session).partitions(of: node.id)
+    }
+
+    /// The partitions that RANDOMKEY and the flushes visit; nil for all.
+    public var scopedPartitions: PartitionSet? { partitions.isSingle ? nil : session.spread.scope }
+}
