@@ -305,7 +305,7 @@ final class KeyspaceOwner {
 
     private func notice(of waiter: Waiter) -> [UInt8] {
         var body = ByteBuffer()
-        body.append(ItemFlags().rawValue)
+        body.appendPlainItemFlags()
         waiter.command.forEach { body.append(command: $1) }
         return Outcome.blocked(timeoutMilliseconds: waiter.timeoutMilliseconds, body: body.array).encoded
     }

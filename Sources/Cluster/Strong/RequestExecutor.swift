@@ -26,7 +26,6 @@ public final class RequestExecutor {
     private let client: ScratchClient
     private var body = BodyReader()
     private var replies = ByteBuffer()
-    private let exec = Transaction.exec
     private let restorer: SessionRestorer
     /// The version vector of the stored libraries, as last read.
     private var codeVersions = VersionVector()
@@ -166,16 +165,17 @@ public final class RequestExecutor {
         while run.waiter == nil, let item = body.nextItem() {
             let stopsAtWrite = maySplit && run.mayWrite && readBytes > Self.keptReadBytesMax
             let before = replies.count
-            var isWrite = true
-            if !item.flags.contains(.isTransaction) {
-                body.withNextCommand { command, arguments in
-                    isWrite = command?.pointee.flags.mayWrite ?? true
-                    if isWrite, stopsAtWrite { return }
-                    runCommand(command, arguments: arguments, flags: item.flags, run: &run, watch: &watch)
-                }
-            } else if !stopsAtWrite {
-                runTransaction(count: item.commandCount, flags: item.flags, run: &run, watch: &watch)
-            }
+            var isWrite = item.isTransaction
+            if isWrite, stopsAtWrite { break }
+            body.read(
+                item, session: client.session, reply: client.reply,
+                holdsWatch: watch != nil && watch == run.token || faults.contains(.passesUnknownWatch),
+                endWatch: { endWatch(&run, &watch) },
+                refusal: { [mayWrite = run.mayWrite] in refusal(of: $0, mayWrite) },
+                perform: { step, command, arguments in
+                    isWrite = isWrite || command?.pointee.flags.mayWrite != false
+                    if !isWrite || !stopsAtWrite { perform(step, command, arguments, run: &run, watch: &watch) }
+                })
             if isWrite, stopsAtWrite { break }
             collectReply(after: before)
             if isWrite { kept = (replies.count, run.token) } else { readBytes += replies.count - before }
@@ -232,35 +232,41 @@ public final class RequestExecutor {
         }
     }
 
-    /// The origin has checked all this, unless it runs another version.
-    private func refusal(_ command: Command.Reference?, _ run: ItemRun) -> CommandError? {
-        guard let command, command.pointee.reach != .thisNode, command.pointee.reach != .crdtKeys,
-            run.mayWrite || !command.pointee.flags.mayWrite
-        else { return .fixed("ERR the keyspace's owner does not support this command") }
+    private func refusal(of command: Command.Reference, _ mayWrite: Bool) -> CommandError? {
+        guard command.pointee.reach != .thisNode, command.pointee.reach != .crdtKeys,
+            mayWrite || !command.pointee.flags.mayWrite
+        else { return .unsupportedElsewhere }
         guard command.pointee.flags.contains(.denyOutOfMemory), node.memory.isFullForStrongKeys else { return nil }
         node.memory.countRefusedWrite()
         return .outOfMemory
     }
 
-    private func runCommand(
-        _ command: Command.Reference?, arguments: Arguments, flags: ItemFlags, run: inout ItemRun,
+    private func perform(
+        _ step: BodyReader.Step, _ command: Command.Reference?, _ arguments: Arguments, run: inout ItemRun,
         watch: inout WatchToken?
     ) {
         let session = client.session
-        let reply = client.reply
-        if let refusal = refusal(command, run) { return executor.refuse(refusal, reply) }
-        guard let command else { return }
-        if command.pointee.reach == .watch {
-            guard let ballot = run.ballot, let state else { return executor.refuse(.noQuorum, reply) }
-            if !flags.contains(.usesWatch) {
-                unwatch(session.pointee.id, &watch)
-                state.watchCount += 1
-                watch = WatchToken(ballot: ballot, counter: state.watchCount)
-                run.token = watch
-            }
-            // The client's earlier keys are not watched here, so its EXEC will fail whatever happens to these.
-            guard watch == run.token else { return reply.pointee.ok() }
+        switch step {
+        case .refuse(let error): return executor.refuse(error, client.reply)
+        case .beginWatch:
+            guard let ballot = run.ballot, let state else { return executor.refuse(.noQuorum, client.reply) }
+            state.watchCount += 1
+            watch = WatchToken(ballot: ballot, counter: state.watchCount)
+            run.token = watch
+        case .runGuarded: session.pointee.watchedPartitions = PartitionSet(0)
+        case .run: break
         }
+        if let command { run.waiter = execute(command, arguments) }
+        // The watch belongs to the request slot, and outlives this session.
+        session.pointee.watchedPartitions = PartitionSet()
+        if case .runGuarded = step { endWatch(&run, &watch) }
+        serveChangedKeys()
+    }
+
+    /// Returns the waiter if the command has blocked.
+    private func execute(_ command: Command.Reference, _ arguments: Arguments) -> Waiter? {
+        let session = client.session
+        let reply = client.reply
         context.pointee.leavesAccessAlone = session.pointee.isNoTouch && !command.pointee.flags.contains(.touches)
         defer { context.pointee.leavesAccessAlone = false }
         switch executor.run(command, arguments, reply: reply, session: session) {
@@ -271,46 +277,22 @@ public final class RequestExecutor {
                 if let request = walk.wantedValues.take() { walk.fetch = node.memory.tier?.fetch(request) }
             }
             executor.finishWalk(walk, command, arguments, reply: reply, session: session)
-        case .block(let waiter): run.waiter = waiter
+        case .block(let waiter): return waiter
         case .host(.migrate(let request)): reply.pointee.bulk(bytes: request.encodedRound)
-        default: break
+        case .none, .exec, .watch, .unwatch, .rollBack: break
+        case .host, .hostList, .handOver, .awaitTokens, .close:
+            // These need an event loop. A part of a reply would be taken for the reply of the next command.
+            reply.pointee.removeAll(release: ReplyWriter.release)
+            executor.refuse(.unsupportedElsewhere, reply)
         }
         // A2.SCAN names no key, so the executor has not closed the collections that it has read.
         if !command.pointee.hasKeys { executor.partitions[0].pointee.closeEmptyDraft() }
-        session.pointee.watchedPartitions = PartitionSet()
-        serveChangedKeys()
+        return nil
     }
 
-    private func runTransaction(count: Int, flags: ItemFlags, run: inout ItemRun, watch: inout WatchToken?) {
-        let session = client.session
-        let reply = client.reply
-        session.pointee.beginTransaction()
-        var failure: CommandError?
-        for _ in 0..<count {
-            body.withNextCommand { command, arguments in
-                failure = failure ?? refusal(command, run)
-                if let command { session.pointee.transaction?.append(command, arguments) }
-            }
-        }
-        let isWatched = flags.contains(.usesWatch)
-        let hasLostWatch = isWatched && (watch == nil || watch != run.token) && !faults.contains(.passesUnknownWatch)
-        if isWatched { session.pointee.watchedPartitions = PartitionSet(0) }
-        exec.forEach { command, arguments in
-            if let failure {
-                _ = executor.follow(.reject(failure), command, arguments, reply: reply, session: session)
-            } else if hasLostWatch {
-                _ = session.pointee.endTransaction()
-                reply.pointee.nullArray()
-            } else {
-                _ = executor.run(command, arguments, reply: reply, session: session)
-            }
-        }
-        session.pointee.watchedPartitions = PartitionSet()
-        if isWatched {
-            unwatch(session.pointee.id, &watch)
-            run.token = nil
-        }
-        serveChangedKeys()
+    private func endWatch(_ run: inout ItemRun, _ watch: inout WatchToken?) {
+        unwatch(client.session.pointee.id, &watch)
+        run.token = nil
     }
 
     func unwatch(_ slotKey: UInt64, _ watch: inout WatchToken?) {

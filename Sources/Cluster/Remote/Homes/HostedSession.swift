@@ -110,28 +110,22 @@ public final class HostedSession {
     }
 
     private func startItem(_ request: ForwardedRequest, unwatch: () -> Void, start: Start) -> Progress {
-        guard let (flags, commandCount) = body.nextItem() else { return .finished }
+        guard let item = body.nextItem() else { return .finished }
         session.pointee.spread.confinement =
             request.isRoutedAgain ? .anyKey : .slot(Int(request.slots[replyEnds.count]))
-        track(isRead: flags.contains(.isTracked), skipsOwnWrites: request.context.quietClient != 0)
-        if flags.contains(.isTransaction) {
-            // The origin's UNWATCH does not travel.
-            if !flags.contains(.usesWatch) { unwatch() }
-            return startTransaction(commandCount, flags, start: start)
-        }
+        track(isRead: item.flags.contains(.isTracked), skipsOwnWrites: request.context.quietClient != 0)
         var progress = Progress.finished
-        body.withNextCommand { command, arguments in
-            guard let command, mayRun(command, request) else { return refuseCommand() }
-            if request.isRelayed, request.context.database >= node.clientDatabaseCount {
-                return reply.pointee.error("ERR DB index is out of range" as StaticString)
-            }
-            if command.pointee.reach == .watch {
-                if !flags.contains(.usesWatch) { unwatch() }
-                // The client's earlier keys are not watched here, so its EXEC will fail whatever happens to these.
-                if flags.contains(.usesWatch), session.pointee.watchedPartitions.isEmpty { return reply.pointee.ok() }
-            }
-            progress = stopsForRecovery(command.pointee.flags) ? .postponed : start(command, arguments)
-        }
+        body.read(
+            item, session: session, reply: reply, holdsWatch: !session.pointee.watchedPartitions.isEmpty,
+            endWatch: unwatch, refusal: { refusal(of: $0, isQueued: item.isTransaction, request) },
+            perform: { step, command, arguments in
+                if case .refuse(let error) = step { return error.text.withView { reply.pointee.error($0) } }
+                guard let command else { return }
+                let flags = session.pointee.transaction?.flags ?? command.pointee.flags
+                progress = stopsForRecovery(flags) ? .postponed : start(command, arguments)
+            })
+        // While the script thread runs the transaction, it has the session too.
+        if item.isTransaction, progress != .suspended { _ = session.pointee.endTransaction() }
         return progress
     }
 
@@ -143,47 +137,17 @@ public final class HostedSession {
         return true
     }
 
-    private func startTransaction(_ count: Int, _ flags: ItemFlags, start: Start) -> Progress {
-        session.pointee.beginTransaction()
-        var isSupported = request?.extent == .slots
-        for _ in 0..<count {
-            body.withNextCommand { command, arguments in
-                guard let command,
-                    command.pointee.hasKeys || session.pointee.spread.isRoutedAgain
-                        || [.anyNode, .select].contains(command.pointee.reach)
-                else {
-                    isSupported = false
-                    return
-                }
-                session.pointee.transaction?.append(command, arguments)
+    private func refusal(of command: Command.Reference, isQueued: Bool, _ request: ForwardedRequest) -> CommandError? {
+        let isSupported =
+            switch request.extent {
+            case .slots:
+                command.pointee.hasKeys || request.isRoutedAgain
+                    || isQueued && [.anyNode, .select].contains(command.pointee.reach)
+            case .served, .written: !isQueued && command.pointee.spread.needsSeveralNodes
+            case .wholeNode: !isQueued && command.pointee.flags.contains(.relayable)
             }
-        }
-        var progress = Progress.finished
-        if !isSupported {
-            refuseCommand()
-        } else if flags.contains(.usesWatch), session.pointee.watchedPartitions.isEmpty {
-            reply.pointee.nullArray()
-        } else if stopsForRecovery(session.pointee.transaction?.flags ?? []) {
-            progress = .postponed
-        } else {
-            Transaction.exec.forEach { progress = start($0, $1) }
-        }
-        // While the script thread runs the transaction, it has the session too.
-        if progress != .suspended { _ = session.pointee.endTransaction() }
-        return progress
-    }
-
-    /// The origin has checked this, unless it runs another version.
-    private func mayRun(_ command: Command.Reference, _ request: ForwardedRequest) -> Bool {
-        switch request.extent {
-        case .slots: command.pointee.hasKeys || request.isRoutedAgain
-        case .served, .written: command.pointee.spread.needsSeveralNodes
-        case .wholeNode: command.pointee.flags.contains(.relayable)
-        }
-    }
-
-    private func refuseCommand() {
-        reply.pointee.error("ERR the node that holds this data does not support this command" as StaticString)
+        guard isSupported else { return .unsupportedElsewhere }
+        return request.isRelayed && request.context.database >= node.clientDatabaseCount ? .databaseOutOfRange : nil
     }
 
     /// Only the writes of a tracking session are attributed to it, which NOLOOP needs.
@@ -225,7 +189,7 @@ public final class HostedSession {
     /// The notice for the origin that the item waits for one of its keys.
     public static func blocked(_ waiter: Waiter) -> ForwardedMessage.Content {
         var body = ByteBuffer()
-        body.append(ItemFlags().rawValue)
+        body.appendPlainItemFlags()
         waiter.command.forEach { body.append(command: $1) }
         return .blocked(timeoutMilliseconds: waiter.timeoutMilliseconds, body: body.array)
     }

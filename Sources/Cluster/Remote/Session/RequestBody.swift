@@ -3,6 +3,7 @@
 ///     body = item …          item = flags(1) [count] command …          command = count (length bytes) …
 import A2Base
 import A2Commands
+import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2RESP
@@ -11,23 +12,27 @@ import A2RESP
 public typealias ScriptCalls = [(database: Int, words: [[UInt8]])]
 
 /// One command, or one transaction, of a request. It has one reply.
-public struct ItemFlags: OptionSet, Sendable {
-    public let rawValue: UInt8
+struct ItemFlags: OptionSet, Sendable {
+    let rawValue: UInt8
 
-    public init(rawValue: UInt8) {
-        self.rawValue = rawValue
-    }
-
-    public static let isTransaction = ItemFlags(rawValue: 1)
+    static let isTransaction = ItemFlags(rawValue: 1)
     /// A WATCH that extends the request's watch, or an EXEC that depends on it.
-    public static let usesWatch = ItemFlags(rawValue: 2)
+    static let usesWatch = ItemFlags(rawValue: 2)
     /// A home tracks the keys that this item reads.
     static let isTracked = ItemFlags(rawValue: 4)
 }
 
 /// Reads the commands of a request's body in place.
 public struct BodyReader: ~Copyable {
+    public struct Item {
+        let flags: ItemFlags
+        public let commandCount: Int
+
+        public var isTransaction: Bool { flags.contains(.isTransaction) }
+    }
+
     public private(set) var bytes = ByteReader(.empty)
+    private let exec = Transaction.exec
     private var ranges: [ArgumentRange] = []
     private let noBlocks = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
 
@@ -43,11 +48,15 @@ public struct BodyReader: ~Copyable {
         if body.count > Self.bytesMax { bytes.fail() }
     }
 
+    public static func beginsWithTransaction(_ body: [UInt8]) -> Bool {
+        ItemFlags(rawValue: body[0]).contains(.isTransaction)
+    }
+
     /// Nil at the end.
-    public mutating func nextItem() -> (flags: ItemFlags, commandCount: Int)? {
+    public mutating func nextItem() -> Item? {
         if bytes.isAtEnd { return nil }
         let flags = ItemFlags(rawValue: bytes.byte())
-        return (flags, flags.contains(.isTransaction) ? bytes.count() : 1)
+        return Item(flags: flags, commandCount: flags.contains(.isTransaction) ? bytes.count() : 1)
     }
 
     /// The row is nil for a command that this build does not know in that form.
@@ -71,11 +80,74 @@ public struct BodyReader: ~Copyable {
     }
 }
 
+extension BodyReader {
+    /// What the receiver has to do for an item.
+    public enum Step {
+        case refuse(CommandError)
+        case run
+        /// Run a WATCH that no earlier one of the client precedes.
+        case beginWatch
+        /// Run an EXEC that depends on the watch.
+        case runGuarded
+    }
+
+    /// Applies the rules of WATCH and MULTI to an item, at a home and at a keyspace's voter alike. For a transaction, the
+    /// command of `perform` is EXEC, and the session has the queue. An item that has lost its watch is answered here.
+    ///
+    /// `holdsWatch`: this receiver has seen every write since the client's first WATCH. The origin has checked what
+    /// `refusal` does, unless it runs another version.
+    public mutating func read(
+        _ item: Item, session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>,
+        holdsWatch: Bool, endWatch: () -> Void, refusal: (Command.Reference) -> CommandError?,
+        perform: (Step, Command.Reference?, Arguments) -> Void
+    ) {
+        let usesWatch = item.flags.contains(.usesWatch)
+        guard item.isTransaction else {
+            return withNextCommand { command, arguments in
+                guard let command else { return perform(.refuse(.unsupportedElsewhere), nil, arguments) }
+                if let error = refusal(command) { return perform(.refuse(error), command, arguments) }
+                guard command.pointee.reach == .watch else { return perform(.run, command, arguments) }
+                // The origin's UNWATCH does not travel.
+                if !usesWatch { endWatch() }
+                // The client's earlier keys are not watched here, so its EXEC will fail whatever happens to these.
+                if usesWatch, !holdsWatch { return reply.pointee.ok() }
+                perform(usesWatch ? .run : .beginWatch, command, arguments)
+            }
+        }
+        session.pointee.beginTransaction()
+        var failure: CommandError?
+        for _ in 0..<item.commandCount {
+            withNextCommand { command, arguments in
+                guard let command else {
+                    failure = .unsupportedElsewhere
+                    return
+                }
+                failure = failure ?? refusal(command)
+                session.pointee.transaction?.append(command, arguments)
+            }
+        }
+        let runs = failure == nil && (holdsWatch || !usesWatch)
+        if !usesWatch || !runs { endWatch() }
+        if !runs { _ = session.pointee.endTransaction() }
+        guard runs || failure != nil else { return reply.pointee.nullArray() }
+        let step = failure.map { Step.refuse($0.discardingTransaction) } ?? (usesWatch ? .runGuarded : .run)
+        exec.forEach { perform(step, $0, $1) }
+    }
+}
+
+extension CommandError {
+    public static let unsupportedElsewhere = CommandError.fixed(
+        "ERR the node that holds this data does not support this command: finish the upgrade of the cluster")
+}
+
 extension ByteBuffer {
     public mutating func append(command arguments: Arguments) {
         append(varint: arguments.count)
         for index in 0..<arguments.count { appendCounted(arguments[index]) }
     }
+
+    /// Begins an item with one command, which is neither tracked nor watched.
+    public mutating func appendPlainItemFlags() { append(ItemFlags().rawValue) }
 
     public mutating func append(calls: ScriptCalls) {
         append(varint: calls.count)

@@ -26,7 +26,7 @@ struct SourceCall {
     init(piece: Int, of batch: RemoteBatch, primaries: [SourcePrimary], usualShard: Int, reader: inout BodyReader) {
         let body = batch.requestBody(of: [piece])
         self.piece = piece
-        isTransaction = ItemFlags(rawValue: body[0]).contains(.isTransaction)
+        isTransaction = BodyReader.beginsWithTransaction(body)
         shards = [min(usualShard, primaries.count - 1)]
         body.withView { bytes in
             reader.begin(bytes)

@@ -281,7 +281,7 @@ final class SourceClient {
             words[end.id] = reply.parsedReply?.elements?.first?.elements?.first?.bytes ?? Array("0-0".utf8)
         }
         var body = ByteBuffer()
-        body.append(ItemFlags().rawValue)
+        body.appendPlainItemFlags()
         body.append(words: words)
         batch.replaceCommand(with: body.array)
         return true

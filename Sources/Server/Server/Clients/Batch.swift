@@ -40,7 +40,7 @@ struct Batch: ~Copyable {
     /// Executes the connection's complete requests, until there are no more or one has to wait.
     borrowing func execute(_ connection: UnsafeMutablePointer<ClientConnection>, _ loop: EventLoop) {
         while !connection.pointee.isSuspended, !connection.pointee.closesAfterReply {
-            if loop.mustSendFirst(connection) {
+            if loop.sockets.mustSendFirst(connection) {
                 connection.pointee.isBackpressured = true
                 return
             }
@@ -53,7 +53,7 @@ struct Batch: ~Copyable {
             connection.pointee.query.consume(
                 connection.pointee.parser.finishBatch(&connection.pointee.arguments))
             if connection.pointee.floodsUnauthenticated {
-                loop.warnings.noteUnread(connection)
+                loop.sockets.warnings.noteUnread(connection)
                 connection.pointee.closesAfterReply = true
             }
             // Save memory: thousands of clients may block or subscribe for hours.
@@ -64,7 +64,7 @@ struct Batch: ~Copyable {
             switch stop {
             case .full: continue
             case .incomplete:
-                loop.checkUnfinished(connection)
+                loop.sockets.checkUnfinished(connection)
                 if connection.pointee.query.isEmpty,
                     connection.pointee.query.capacity > 4 * ClientConnection.queryBytesKept
                 {

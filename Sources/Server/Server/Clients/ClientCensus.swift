@@ -18,7 +18,7 @@ struct ClientCensus {
     private static let ticksPerRound = 10
 
     /// Measures the next connections, and publishes the counters at the end of a round.
-    mutating func step(_ connections: borrowing ConnectionTable, _ counters: LoopCounters, countsHosts: Bool) {
+    mutating func step(_ connections: ConnectionTable, _ counters: LoopCounters, countsHosts: Bool) {
         let end = min(nextSlot + connections.slots.count / Self.ticksPerRound + 1, connections.slots.count)
         while nextSlot < end {
             if let connection = connections[nextSlot] {

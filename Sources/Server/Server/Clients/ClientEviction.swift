@@ -22,7 +22,7 @@ struct ClientEviction {
     }
 
     /// The client that this loop has to close now, and its charge.
-    mutating func nextVictim(among connections: borrowing ConnectionTable, bytesMax: Int) -> (slot: Int, bytes: Int)? {
+    mutating func nextVictim(among connections: ConnectionTable, bytesMax: Int) -> (slot: Int, bytes: Int)? {
         guard exceeds(bytesMax), case let largest = recount(connections), exceeds(bytesMax) else {
             own.largestEvictableBytes.store(-1, ordering: .relaxed)
             return nil
@@ -49,7 +49,7 @@ struct ClientEviction {
     }
 
     /// Returns the slot of the largest client that may be evicted.
-    private mutating func recount(_ connections: borrowing ConnectionTable) -> Int? {
+    private mutating func recount(_ connections: ConnectionTable) -> Int? {
         var largest: Int?
         for (slot, connection) in connections.slots.enumerated() {
             charge(slot, connection)

@@ -62,8 +62,8 @@ extension EventLoop {
             executeDecoded(clientProtocol, connection)
             clientProtocol.endRun()
         case .calls(let calls):
-            calls.serve(limits: limits, isStopping: isStopping) { runner in
-                if runner.slot < 0 { attach(runner) }
+            calls.serve(limits: limits, isStopping: scheduler.isStopping) { runner in
+                if runner.slot < 0 { sockets.attach(runner) }
                 execute(runner)
             }
         case .hosted(let client): executeHosted(client)

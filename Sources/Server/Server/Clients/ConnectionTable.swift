@@ -4,7 +4,7 @@ import A2Base
 import A2Commands
 import A2NodeState
 
-struct ConnectionTable: ~Copyable {
+final class ConnectionTable {
     private(set) var slots: [UnsafeMutablePointer<ClientConnection>?] = []
     private var freeSlots: [Int] = []
     private(set) var count = 0
@@ -13,7 +13,7 @@ struct ConnectionTable: ~Copyable {
     private static let slotBits: UInt64 = 24
 
     /// The table owns the connection from then on.
-    mutating func insert(_ place: UnsafeMutablePointer<ClientConnection>) {
+    func insert(_ place: UnsafeMutablePointer<ClientConnection>) {
         let slot = freeSlots.popLast() ?? slots.count
         if slot == slots.count { slots.append(nil) }
         place.pointee.slot = slot
@@ -22,7 +22,7 @@ struct ConnectionTable: ~Copyable {
         if place.pointee.hasSocket { socketCount += 1 }
     }
 
-    mutating func remove(_ slot: Int) {
+    func remove(_ slot: Int) {
         guard let place = slots[slot] else { return }
         slots[slot] = nil
         freeSlots.append(slot)

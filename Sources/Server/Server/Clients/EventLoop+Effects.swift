@@ -30,7 +30,7 @@ extension EventLoop {
         let listens = flags.contains(.subscribes) || session.pointee.isSubscribed || session.pointee.tracking != nil
         if listens { deliverClientEvents() }
         if flags.contains(.noAuth), command?.pointee.hasPassword(in: arguments) == true {
-            warnings.notePassword(from: connection)
+            sockets.warnings.notePassword(from: connection)
         }
         var route = route(command, arguments, connection)
         if hasTier, case .run = route, awaitsColdValues(of: command, arguments, connection) { return false }
@@ -53,7 +53,11 @@ extension EventLoop {
         let mark = reply.pointee.mark
         let modeBefore = session.pointee.replyMode
         let effect = dispatch(route, command: command, arguments: arguments, connection: connection)
-        auditIfNeeded(command, arguments, after: transaction, route: route, session: session)
+        if let command, !flags.isDisjoint(with: [.audited, .runsTransaction]) {
+            node.users.audit.record(
+                command, arguments, after: transaction, route: route, session: session,
+                nowMilliseconds: executor.context.pointee.nowMilliseconds)
+        }
         if case .host(.migrate(let request)) = effect {
             serve(.migrate(request), connection)
             return false
@@ -77,10 +81,10 @@ extension EventLoop {
         }
         connection.pointee.quorum?.finishCommand(route, since: mark, isAnswered: modeBefore == .on)
         if listens || session.pointee.tracking != nil, !flags.contains(.readOnly) {
-            updateTracking(of: connection, replyStart: mark)
+            routing.updateTracking(of: connection, replyStart: mark)
         }
-        if remote.isBatchOpen, remote.isBatchComplete || connection.pointee.clientProtocol != nil {
-            sendBatch(of: connection)
+        if routing.remote.isBatchOpen, routing.remote.isBatchComplete || connection.pointee.clientProtocol != nil {
+            routing.sendBatch(of: connection)
         }
         if listens { deliverClientEvents() } else { applyUserEdits() }
         return true
@@ -115,14 +119,14 @@ extension EventLoop {
         connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
         switch (route, command) {
-        case (.wait, _) where remote.isBatchOpen: sendBatch(of: connection)
+        case (.wait, _) where routing.remote.isBatchOpen: routing.sendBatch(of: connection)
         case (.wait(let reason), _):
             // Clients that have given up must not fill maxclients.
             if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
             scheduler.suspend(connection, for: .admission)
         case (.gather(let keyspaces), let command?):
-            remote.gather(command, arguments, in: keyspaces, from: connection.caller)
-            sendBatch(of: connection)
+            routing.remote.gather(command, arguments, in: keyspaces, from: connection.caller)
+            routing.sendBatch(of: connection)
         default: return false
         }
         return true
@@ -146,7 +150,7 @@ extension EventLoop {
             if loop.refusal != nil { node.memory.countRefusedWrite() }
             spread.describe(in: &loop)
             if node.cluster.source.isMigrating || connection.session.pointee.usesSource {
-                loop.migration = moveView(for: connection.session)
+                loop.migration = routing.migration(for: connection.session)
             }
         }
         let caller = Caller.client(protocolVersion: connection.reply.pointee.protocolVersion, loop)
@@ -243,7 +247,7 @@ extension EventLoop {
         }
         // Everything that it wrote, in earlier turns too, or read must be durable before its reply. On a full disk
         // readers do not wait.
-        if kept.hasWrites || syncsBeforeReply && node.diskGate == nil {
+        if kept.hasWrites || sockets.syncsBeforeReply && node.diskGate == nil {
             connection.pointee.replyPosition = node.backlog.end
         }
         resume(connection)

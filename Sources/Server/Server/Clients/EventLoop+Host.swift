@@ -51,7 +51,7 @@ extension EventLoop {
         case .files(let request): request.answer(on: node, log: shared.log, reserveReply(connection))
         case .keyspaces(let request):
             shared.mailboxes[0].post(.keyspaces(request, reply: reserveReply(connection).complete(line:)))
-        case .relay(let peer, let commands): relay(commands, to: peer, for: connection)
+        case .relay(let peer, let commands): routing.relay(commands, to: peer, for: connection)
         case .save(.background): shared.log?.snapshots.ask()
         case .save(.andWait):
             let pending = reserveReply(connection)
@@ -86,17 +86,18 @@ extension EventLoop {
         applyUserEdits()
         for message in messages {
             switch message {
-            case .adopt(let descriptor, let client): adopt(descriptor, client)
-            case .adoptReader(let descriptor, let client): adopt(descriptor, client, as: node.users.replicaReader)
-            case .ownerCall(let call, let reply):
-                if !isStopping { keyspaces.start(call, now: steadyMilliseconds, completion: reply.post) }
+            case .adopt(let descriptor, let client): sockets.adopt(descriptor, client, poller)
+            case .adoptReader(let descriptor, let client):
+                sockets.adopt(descriptor, client, as: node.users.replicaReader, poller)
             case .query(let query): answer(query)
             case .reply(let pending, let bytes, let closes): complete(pending, with: bytes, closes: closes)
-            case .monitorLine(let line): for slot in monitors.slots { push(to: slot) { $0.buffer.append(line) } }
+            case .monitorLine(let line):
+                for slot in monitors.slots { sockets.push(to: slot) { $0.buffer.append(line) } }
             case .resumePaused: resumePaused()
             case .reloadLimits:
                 limits = shared.limits
-                remote.defaultConsistency = limits.consistency
+                sockets.limits = limits
+                routing.remote.defaultConsistency = limits.consistency
                 parserLimits = ParserLimits(bulkBytesMax: limits.bulkBytesMax)
                 if limits.clientBytesMax > 0 { evictClients(changed: connections.slots.indices) }
             case .replaceListeners(let former, let new): acceptor.replace(former, with: new, poller)
@@ -120,12 +121,10 @@ extension EventLoop {
                 scheduler.areWalksHeld = false
                 resumePaused()
             case .scriptEnded(let job): conclude(job)
-            case .strong(let events): receive(events)
-            case .link, .peers: takeLinkMessage(message)
-            case .keyspaces(let request, let reply):
-                usesOtherNodes = true
-                catalog?.submit(request, reply, now: steadyMilliseconds)
-            case .moveChanged: usesOtherNodes = true
+            case .link, .peers, .ownerCall, .keyspaces, .migrationChanged: routing.take(message, poller)
+            case .strong:
+                routing.take(message, poller)
+                deliverRemoteEvents()
             case .drain: drain()
             }
         }
@@ -138,9 +137,9 @@ extension EventLoop {
 
     /// Executes and answers everything that has arrived, then closes the connections.
     private func drain() {
-        isStopping = true
+        scheduler.isStopping = true
         // The origins send their blocked commands elsewhere.
-        for client in hosted.all where client.isBlocked { cancelHosted(client, .stopping) }
+        for client in routing.hosted.all where client.isBlocked { cancelHosted(client, .stopping) }
         for case let connection? in connections.slots {
             retryWaitForTokens(connection)
             // `drainHosted` closes these.
@@ -151,7 +150,7 @@ extension EventLoop {
             execute(connection)
             disconnect(connection)
         }
-        flushScheduled()
+        sockets.flushScheduled()
         finishClosing()
     }
 }

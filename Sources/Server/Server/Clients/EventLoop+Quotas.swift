@@ -31,7 +31,7 @@ extension EventLoop {
                 connection, for: .tokens(kept, changeCount: changeCount, untilMilliseconds: until),
                 untilMilliseconds: reviewMilliseconds)
         }
-        let isOver = until <= steadyMilliseconds || isStopping
+        let isOver = until <= steadyMilliseconds || scheduler.isStopping
         guard isOver || node.quotas.changeCount.load(ordering: .sequentiallyConsistent) != changeCount else {
             return keepWaiting(after: changeCount, reviewMilliseconds: until)
         }

@@ -41,7 +41,7 @@ extension EventLoop {
             if case .timeout = interruption { connection.reply.pointee.nullArray() }
         case .peers(let wait): if case .timeout = interruption { wait.reply(to: connection, on: node) }
         case .remote(isBlocked: true):
-            remote.unblock(connection.session.pointee.id, interruption, now: steadyMilliseconds)
+            routing.remote.unblock(connection.session.pointee.id, interruption, now: steadyMilliseconds)
             return true
         default: return false
         }
@@ -57,7 +57,7 @@ extension EventLoop {
     func abandonWait(_ connection: UnsafeMutablePointer<ClientConnection>) {
         switch connection.pointee.suspension {
         case .keys(let waiter): withdraw(waiter)
-        case .remote(isBlocked: true): remote.forget(connection.session.pointee.id, now: steadyMilliseconds)
+        case .remote(isBlocked: true): routing.remote.forget(connection.session.pointee.id, now: steadyMilliseconds)
         default: return
         }
         scheduler.closeAfterReply(connection)
@@ -74,7 +74,7 @@ extension EventLoop {
         connection.pointee.quorum?.resume()
         if connection.pointee.isSuspended { return }
         connection.pointee.unwantedReplies = nil
-        sendDeferredPushes(connection)
+        sockets.sendDeferredPushes(connection)
         scheduler.continueReading(connection)
         scheduler.makeReady(connection)
         scheduler.schedule(connection)
@@ -90,7 +90,7 @@ extension EventLoop {
         guard let connection = connections[pending.client], case .thread = connection.pointee.suspension else {
             return
         }
-        deliver(reply: bytes, to: connection)
+        sockets.deliver(reply: bytes, to: connection)
         if closes { connection.pointee.closesAfterReply = true }
         resume(connection)
     }
@@ -98,7 +98,7 @@ extension EventLoop {
     /// Produces the outstanding answers of an EXEC in order, until one has to wait.
     func runDeferred(_ connection: UnsafeMutablePointer<ClientConnection>) {
         while !connection.pointee.deferredRequests.isEmpty || !connection.pointee.deferredBytes.isEmpty {
-            deliver(reply: connection.pointee.deferredBytes, to: connection)
+            sockets.deliver(reply: connection.pointee.deferredBytes, to: connection)
             connection.pointee.deferredBytes = []
             guard !connection.pointee.deferredRequests.isEmpty else { return }
             let next = connection.pointee.deferredRequests.removeFirst()

@@ -21,21 +21,12 @@ extension EventLoop {
         if pausedUntil <= now, !holdsWrites, scheduler.isAwaited(.admissionChanged) { resumePaused() }
         reviewClients(awaiting: .peersAnswered)
         acceptor.tick(poller, nowMilliseconds: now)
-        if limits.idleSecondsMax > 0 { closeIdle(now) }
-        closeUnread()
+        sockets.tick()
+        finishClosing()
         if limits.sentinelPort != 0 { announceSentinelSwitch() }
         if index == 0 { shared.keyMigrator.closeIdle(nowMilliseconds: now) }
         endProbation()
-        for client in timedClients { connections[client]?.pointee.clientProtocol?.tick(at: now) }
-        for client in timedClients where connections[client]?.pointee.clientProtocol?.hasTimedOut(at: now) == true {
-            // A response that waits for fsync is not the client's delay.
-            if connections[client]?.pointee.isAwaitingSync == false { close(client.slot) }
-        }
-        closeOverdueLogins()
-        timedClients.removeAll { connections[$0] == nil }
         counters.tickMilliseconds.store(now, ordering: .relaxed)
-        let isCrowded = shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax - limits.clientsMax / 10
-        census.step(connections, counters, countsHosts: isCrowded)
         let times = ProcessFacts.threadCPUTimes
         counters.userCPUMicroseconds.store(times.userMicroseconds, ordering: .relaxed)
         counters.systemCPUMicroseconds.store(times.systemMicroseconds, ordering: .relaxed)
@@ -46,19 +37,6 @@ extension EventLoop {
         giveBackUnreached()
         // Strong writes evict nothing themselves.
         if index == 0, node.cluster.keyspaces.isInUse, takesWrites { _ = executor.isOutOfMemory() }
-        if index == 0 { warnings.checkMemory(of: node) }
-    }
-
-    private func closeIdle(_ now: Int64) {
-        let oldest = now - Int64(limits.idleSecondsMax) * 1000
-        for case let connection? in connections.slots {
-            guard !connection.pointee.isSuspended, !connection.pointee.isAwaitingSync,
-                !connection.session.pointee.spread.isHosted,
-                !connection.session.pointee.isMonitor, !connection.session.pointee.isSubscribed,
-                connection.pointee.lastActiveMilliseconds < oldest
-            else { continue }
-            scheduler.closeLater(connection)
-        }
-        finishClosing()
+        if index == 0 { sockets.warnings.checkMemory(of: node) }
     }
 }

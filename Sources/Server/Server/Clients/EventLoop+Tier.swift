@@ -24,7 +24,7 @@ extension EventLoop {
     func awaitsColdValues(
         of command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
-        guard let command, !connection.pointee.coldReads.hasWaited, !isStopping else { return false }
+        guard let command, !connection.pointee.coldReads.hasWaited, !scheduler.isStopping else { return false }
         var request = ColdRequest(bytesMax: ColdReads.bytesMax)
         var database = connection.session.pointee.database
         executor.addColdKeys(of: command, arguments, database: database, to: &request)

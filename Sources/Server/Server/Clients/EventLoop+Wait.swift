@@ -42,7 +42,7 @@ extension EventLoop {
         if wait.unconfirmed.isEmpty {
             connection.session.pointee.tokens.known.formUnion(wait.token)
             connection.reply.pointee.ok()
-        } else if steadyMilliseconds >= until || connection.pointee.hasEnded || isStopping {
+        } else if steadyMilliseconds >= until || connection.pointee.hasEnded || scheduler.isStopping {
             executor.refuse(VisibilityWait.timedOut, connection.reply)
         } else {
             let pause = min(1 + (wait.timeoutMilliseconds - (until - steadyMilliseconds)) / 16, 50)

@@ -46,7 +46,16 @@ enum LoopMessage: Sendable {
     /// For the first loop, which keeps their catalog.
     case keyspaces(KeyspaceRequest, reply: @Sendable (String) -> Void)
     /// A move from Redis has changed its phase or its primaries.
-    case moveChanged
+    case migrationChanged
     /// Serve what has arrived, send the pending replies, then stop.
     case drain
+}
+
+extension LoopMessage {
+    var isAboutLinks: Bool {
+        switch self {
+        case .link, .peers: true
+        default: false
+        }
+    }
 }

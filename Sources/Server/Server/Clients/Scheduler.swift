@@ -8,6 +8,8 @@ import Synchronization
 final class Scheduler {
     /// The monotonic clock, read once per turn, for all timeouts. Stamps and expiry use the executor's wall clock.
     var nowMilliseconds: Int64 = 0
+    /// The loop answers what has arrived, and accepts nothing more.
+    var isStopping = false
     /// No scan in progress can advance, as while writes are held.
     var areWalksHeld = false
     /// With input to execute, and with output to send, in this turn.

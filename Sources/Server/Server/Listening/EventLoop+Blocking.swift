@@ -14,6 +14,19 @@ struct BlockedClients {
     /// Served but disconnected: their elements are pushed back as soon as the node accepts writes.
     var unreached: [Waiter] = []
 
+    /// Whether no element is on its way to a client or back to its key, so that the keys can be copied.
+    func isSettled(among connections: ConnectionTable) -> Bool {
+        unreached.isEmpty && connections.blocked.count { !$0.waiter.isClaimed } == count
+    }
+}
+
+extension ConnectionTable {
+    var blocked: [(waiter: Waiter, connection: UnsafeMutablePointer<ClientConnection>)] {
+        slots.compactMap { connection in
+            guard let connection, case .keys(let waiter) = connection.pointee.suspension else { return nil }
+            return (waiter, connection)
+        }
+    }
 }
 
 extension EventLoop {
@@ -45,7 +58,7 @@ extension EventLoop {
             return giveBackUnreached()
         }
         connection.pointee.quorum?.expectReply(in: connection.reply)
-        deliver(reply: reply.isEmpty ? nil : reply, to: connection)
+        sockets.deliver(reply: reply.isEmpty ? nil : reply, to: connection)
         if connection.reply.pointee.hasOverflowed, !waiter.restitution.isEmpty {
             blocked.unreached.append(waiter)
         } else {

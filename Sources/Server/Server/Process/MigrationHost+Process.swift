@@ -42,8 +42,8 @@ extension MigrationHost {
                 shared.mailboxes[0].post(.adoptReader(descriptor: socket, client: client))
             }, keyspaces: KeyspaceAccess(shared))
         adoptedMigrationGeneration = {
-            for mailbox in shared.mailboxes { mailbox.post(.moveChanged) }
-            return shared.counters.map { $0.moveGeneration.load(ordering: .acquiring) }.min() ?? 0
+            for mailbox in shared.mailboxes { mailbox.post(.migrationChanged) }
+            return shared.counters.map { $0.migrationGeneration.load(ordering: .acquiring) }.min() ?? 0
         }
     }
 }

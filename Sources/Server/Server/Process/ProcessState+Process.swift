@@ -69,7 +69,7 @@ extension ProcessInterface {
         onConfigurationChange = { _, changed in box.adoptSettings(changed) }
         onSourceChange = {
             box.shared?.followerWakeUp.signal()
-            for mailbox in box.shared?.mailboxes ?? [] { mailbox.post(.moveChanged) }
+            for mailbox in box.shared?.mailboxes ?? [] { mailbox.post(.migrationChanged) }
         }
         onRecordsChange = {
             box.shared?.stop.wakeUp.signal()

@@ -195,7 +195,7 @@ final class LoopCounters: Sendable {
     /// The loop runs no command that it admitted under an earlier `KeyspaceDirectory.generation`.
     let keyspaceGeneration = Atomic<UInt64>(0)
     /// The `SourceStatus.generation` that the loop has carried out.
-    let moveGeneration = Atomic<UInt64>(0)
+    let migrationGeneration = Atomic<UInt64>(0)
     /// The monotonic time of the last tick.
     let tickMilliseconds = Atomic<Int64>(.max)
     let inputBufferBytesMax = Atomic<Int>(0)

@@ -11,58 +11,47 @@ import A2Remote
 import Synchronization
 
 extension EventLoop {
-    /// False for a message to an origin.
-    func serveAsHome(_ message: ForwardedMessage, on link: LinkEnd) -> Bool {
-        let key = HostedClient.Key(link: link, id: message.id)
-        let isRefused = isStopping && link != .loopback
-        switch message.content {
-        case .request where isRefused, .subscribe(_, isAwaited: true) where isRefused:
-            hosted.post(.reply(ForwardedReply(.stopping)), to: key)
-        case .subscribe where isRefused: break
-        case .request(let request): start(request, for: key)
-        case .subscribe(let broadcast, let isAwaited):
-            let client = openClient(key, address: [])
-            client.subscription = (broadcast, isAwaited)
-            hosted.applySubscription(of: client)
-        case .cancel: if let client = hosted[key] { cancelHosted(client) }
-        case .release: if let client = hosted[key].take() { disconnect(client.connection) }
-        case .askVersions, .awaitVersions: hosted.handovers.add(message, from: link, now: steadyMilliseconds)
-        default: return false
+    func receiveFromLinks() {
+        serve(routing.receiveFromLinks())
+        deliverRemoteEvents()
+    }
+
+    func sendForwardedMessages() { serve(routing.sendForwardedMessages(versions: versions(of:))) }
+
+    private func serve(_ events: [LoopRouting.Event]) {
+        for event in events {
+            switch event {
+            case .linkOpened(let link): routing.hosted.linkOpened(link)
+            case .linkClosed(let link): for client in routing.hosted.linkClosed(link) { disconnect(client.connection) }
+            case .message(let message, let link):
+                let key = HostedClient.Key(link: link, id: message.id)
+                switch message.content {
+                case .request(let request): start(request, for: key)
+                case .subscribe(let broadcast, let isAwaited):
+                    routing.hosted.subscribe(key, to: broadcast, isAwaited: isAwaited)
+                case .cancel: if let client = routing.hosted[key] { cancelHosted(client) }
+                case .release: if let client = routing.hosted[key].take() { disconnect(client.connection) }
+                default: preconditionFailure("a message for an origin is served by a home")
+                }
+            }
         }
-        return true
     }
 
     /// Nil while that would block.
-    func versions(of partition: Int) -> VersionVector? {
+    private func versions(of partition: Int) -> VersionVector? {
         executor.reserved.contains(partition) ? nil : executor.versions(partition)
     }
 
-    private func openClient(_ key: HostedClient.Key, address: [UInt8]) -> HostedClient {
-        if let known = hosted[key] {
-            if known.isOpen { return known }
-            // The notices at its close would be taken for those of the new session.
-            hosted.noteClosed(known)
-        }
-        let client = HostedClient(key, address: address, shared: shared, nowMilliseconds: steadyMilliseconds)
-        attach(client.connection)
-        hosted[key] = client
-        return client
-    }
-
     private func start(_ request: ForwardedRequest, for key: HostedClient.Key) {
-        guard hosted[key]?.session.hasRequest != true else {
-            return links.fail(key.link, reason: "it sent two requests for one client")
+        guard routing.hosted[key]?.session.hasRequest != true else {
+            return routing.links.fail(key.link, reason: "it sent two requests for one client")
         }
         if key.link != .loopback, !request.isRelayed {
             node.cluster.routing.hostedRequests.add(1, ordering: .relaxed)
             if !exchange(&spread.isInUse, with: true) { adoptPlacement() }
         }
-        let client = openClient(key, address: request.clientAddress)
-        client.phase = .running
-        client.connection.pointee.lastActiveMilliseconds = steadyMilliseconds
-        // A quorum for a command that the last request did not run is too old for this one.
-        client.connection.pointee.quorum = nil
-        client.session.begin(request, restorer: hosted.restorer) { versions(of: StoredCode.partition) }
+        let client = routing.hosted.open(key, for: request)
+        client.session.begin(request, restorer: routing.hosted.restorer) { versions(of: StoredCode.partition) }
         scheduler.makeReady(client.connection)
     }
 
@@ -71,9 +60,11 @@ extension EventLoop {
     func executeHosted(_ client: HostedClient) {
         let connection = client.connection
         guard client.session.hasRequest, client.isOpen, !connection.pointee.isSuspended else { return }
-        if client.subscription != nil { hosted.applySubscription(of: client) }
+        if client.subscription != nil { routing.hosted.applySubscription(of: client) }
         if client.phase == .awaitingDisk {
-            if !connection.pointee.isBackpressured { hosted.post(.reply(client.session.finish()), to: client.key) }
+            if !connection.pointee.isBackpressured {
+                routing.hosted.post(.reply(client.session.finish()), to: client.key)
+            }
             return
         }
         executor.startTiming()
@@ -88,8 +79,8 @@ extension EventLoop {
         if connection.pointee.isSuspended { return }
         if connection.reply.pointee.hasOverflowed { connection.pointee.closesAfterReply = true }
         let needsDisk = executor.context.pointee.quotas.needsDisk || connection.pointee.spendingPosition > 0
-        guard syncsBeforeReply || needsDisk || exceedsLogSpace else {
-            return hosted.post(.reply(client.session.finish()), to: client.key)
+        guard sockets.syncsBeforeReply || needsDisk || sockets.exceedsLogSpace else {
+            return routing.hosted.post(.reply(client.session.finish()), to: client.key)
         }
         // The loop resumes a backpressured connection once it may send its output.
         client.phase = .awaitingDisk
@@ -112,23 +103,7 @@ extension EventLoop {
         return runSlowPath(command, arguments: arguments, connection: connection)
     }
 
-    func updateWait(of client: HostedClient) {
-        if let quorum = client.connection.pointee.quorum, quorum.isAboutToAsk {
-            for slot in client.session.laterSlots {
-                quorum.expectCommand(in: PartitionSet(Int(slot) / Slots.perPartition))
-            }
-        }
-        switch (client.phase, client.connection.pointee.suspension) {
-        case (.cancelled, _): return cancelHosted(client)
-        case (.running, .keys(let waiter)): hosted.post(HostedSession.blocked(waiter), to: client.key)
-        case (.running, .remote(isBlocked: true)):
-            let timeout = remote.timeoutMilliseconds(of: client.connection.session.pointee.id)
-            hosted.post(.blocked(timeoutMilliseconds: timeout, body: []), to: client.key)
-        case (.running, .peers): hosted.post(.blocked(timeoutMilliseconds: 0, body: []), to: client.key)
-        default: return
-        }
-        client.phase = .blocked
-    }
+    func updateWait(of client: HostedClient) { if !routing.noteWait(of: client) { cancelHosted(client) } }
 
     /// WAIT reports its count. For a blocking command, the origin learns that it has not run.
     func cancelHosted(_ client: HostedClient, _ ending: ForwardedReply.Ending = .finished) {
@@ -143,7 +118,7 @@ extension EventLoop {
     }
 
     func cancelHostedWithoutPartition() {
-        for client in hosted.all
+        for client in routing.hosted.all
         where client.isBlocked && client.session.partition.map(spread.routes.served.contains) == false {
             cancelHosted(client)
         }
@@ -154,7 +129,7 @@ extension EventLoop {
     /// Call in each turn of a loop that is stopping. A request that waits for the disk or a quorum finishes first,
     /// because closing the connection would make it UNCERTAIN.
     func drainHosted() {
-        for client in hosted.all where client.isRemote && client.isOpen {
+        for client in routing.hosted.all where client.isRemote && client.isOpen {
             if client.session.hasRequest, client.connection.pointee.waitTraits.trigger != .admissionChanged {
                 cancelHosted(client, .stopping)
             } else {
@@ -166,7 +141,7 @@ extension EventLoop {
     /// Otherwise a write that is on its way when the process exits gets UNCERTAIN. This does not wait for the
     /// loop's own clients, because one that reads no replies outlasts the drain.
     func announceEndOfForwarding() {
-        if hosted.announceStop() { sendForwardedMessages() }
+        if routing.hosted.announceStop() { sendForwardedMessages() }
     }
 
     /// Call after `run`. An origin whose link closed now would change its homes before they have this node's last
@@ -174,12 +149,12 @@ extension EventLoop {
     func serveLinksUntilExit() {
         acceptor.pause(poller)
         while true {
-            let count = poller.wait(
-                timeoutMilliseconds: Int(
-                    min(max(nextLinkMilliseconds - steadyMilliseconds, 0), DirectLinkTable.sweepMilliseconds)))
+            let count = poller.wait(timeoutMilliseconds: routing.linkWaitMilliseconds)
             readClock()
-            for position in 0..<count { links.note(poller[position]) }
-            shared.mailboxes[index].takeAll().forEach(takeLinkMessage)
+            for position in 0..<count { routing.links.note(poller[position]) }
+            for message in shared.mailboxes[index].takeAll() where message.isAboutLinks {
+                routing.take(message, poller)
+            }
             receiveFromLinks()
             sendForwardedMessages()
         }

@@ -56,13 +56,17 @@ final class HostedClient: SocketlessClient, ProtocolDriver {
 final class HostedClients {
     let restorer: SessionRestorer
     var handovers = HandoverService()
+    private let sockets: ClientSockets
     private var clients: [HostedClient.Key: HostedClient] = [:]
     /// The links over which other nodes send their requests.
     private var links: [LinkEnd] = []
     private var hasStopped = false
     private var messages: [(link: LinkEnd, message: ForwardedMessage)] = []
 
-    init(_ node: Node) { restorer = SessionRestorer(node) }
+    init(_ sockets: ClientSockets) {
+        self.sockets = sockets
+        restorer = SessionRestorer(sockets.node)
+    }
 
     /// A client that is removed gets no more messages to its origin.
     subscript(key: HostedClient.Key) -> HostedClient? {
@@ -74,6 +78,34 @@ final class HostedClients {
     var hasMessages: Bool { !messages.isEmpty }
 
     func takeMessages() -> [(link: LinkEnd, message: ForwardedMessage)] { exchange(&messages, with: []) }
+
+    private func open(_ key: HostedClient.Key, address: [UInt8]) -> HostedClient {
+        if let known = clients[key] {
+            if known.isOpen { return known }
+            // The notices at its close would be taken for those of the new session.
+            noteClosed(known)
+        }
+        let client = HostedClient(
+            key, address: address, shared: sockets.shared, nowMilliseconds: sockets.steadyMilliseconds)
+        sockets.attach(client.connection)
+        clients[key] = client
+        return client
+    }
+
+    func open(_ key: HostedClient.Key, for request: ForwardedRequest) -> HostedClient {
+        let client = open(key, address: request.clientAddress)
+        client.phase = .running
+        client.connection.pointee.lastActiveMilliseconds = sockets.steadyMilliseconds
+        // A quorum for a command that the last request did not run is too old for this one.
+        client.connection.pointee.quorum = nil
+        return client
+    }
+
+    func subscribe(_ key: HostedClient.Key, to broadcast: BroadcastTracking?, isAwaited: Bool) {
+        let client = open(key, address: [])
+        client.subscription = (broadcast, isAwaited)
+        applySubscription(of: client)
+    }
 
     func post(_ content: ForwardedMessage.Content, to key: HostedClient.Key) {
         messages.append((key.link, ForwardedMessage(id: key.id, content)))

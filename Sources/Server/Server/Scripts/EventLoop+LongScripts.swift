@@ -42,13 +42,13 @@ extension EventLoop {
         job.scratchClient.session.pointee.replyMode = session.pointee.replyMode
         swap(&session.pointee, &job.scratchClient.session.pointee)
         let bytes = job.scratchClient.reply.pointee.takeAll()
-        deliver(reply: job.scratchClient.reply.pointee.hasOverflowed ? nil : bytes, to: connection)
+        sockets.deliver(reply: job.scratchClient.reply.pointee.hasOverflowed ? nil : bytes, to: connection)
         reply.pointee.protocolVersion = job.scratchClient.reply.pointee.protocolVersion
         connection.pointee.replyPosition = node.backlog.end
         if job.needsDisk { connection.pointee.spendingPosition = node.backlog.end }
         if case .hostList(let requests) = job.effect { connection.pointee.deferredRequests = requests }
         renewUser(connection)
-        updateTracking(of: connection)
+        routing.updateTracking(of: connection)
         resume(connection)
     }
 }

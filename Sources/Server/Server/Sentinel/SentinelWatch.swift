@@ -23,12 +23,12 @@ extension EventLoop {
         let wasNamed = former.number == node.id
         for case (let slot, let connection?) in connections.slots.enumerated() {
             if let client = connection.pointee.sentinel {
-                push(to: slot) { client.writeSwitch(from: former, to: named, &$0) }
+                sockets.push(to: slot) { client.writeSwitch(from: former, to: named, &$0) }
             } else if wasNamed, connection.pointee.clientProtocol == nil {
                 disconnect(connection)
             }
         }
-        flushScheduled()
+        sockets.flushScheduled()
         finishClosing()
         guard index == 0 else { return }
         shared.logger.notice(

@@ -1,11 +1,12 @@
-/// Runs TLS handshakes in the time that connected clients leave free.
+/// Runs TLS handshakes in the time that connected clients leave free, and limits the clients that have not logged in.
 ///
-/// One costs as much as fifty requests. When thousands of clients reconnect at once, the newest go first, because the
+/// A handshake costs as much as fifty requests. When thousands of clients reconnect at once, the newest go first, because the
 /// oldest may have given up already.
 import A2Base
 import A2Commands
 import A2NodeState
 import A2OS
+import A2Options
 import A2TLS
 import Synchronization
 
@@ -14,25 +15,30 @@ enum HandshakeStage {
     case awaitsFirstBytes, underWay
 }
 
-extension EventLoop {
+extension ClientSockets {
     private static var handshakeMicrosecondsPerTurn: Int64 { 500 }
 
     func shakeHands() {
-        let end = monotonicMicroseconds + Self.handshakeMicrosecondsPerTurn
-        while monotonicMicroseconds < end, let client = dueHandshakes.popLast() {
+        let end = SystemClock.monotonicNanoseconds / 1000 + Self.handshakeMicrosecondsPerTurn
+        while SystemClock.monotonicNanoseconds / 1000 < end, let client = dueHandshakes.popLast() {
             guard let connection = connections[client], connection.pointee.handshake != nil else { continue }
             do throws(TLSFailure) { try advance(connection) } catch {
                 reportHandshake(error.description, connection)
-                close(client.slot)
+                giveUpHandshake(connection)
             }
         }
+    }
+
+    private func giveUpHandshake(_ connection: UnsafeMutablePointer<ClientConnection>) {
+        dueHandshakes.removeAll { $0.slot == connection.slot }
+        scheduler.closeLater(connection)
     }
 
     private func advance(_ connection: UnsafeMutablePointer<ClientConnection>) throws(TLSFailure) {
         let socket = connection.pointee.descriptor
         if connection.pointee.handshake == .awaitsFirstBytes {
             // A probe of the port, or a client that has given up.
-            if connection.pointee.peerHasClosed { return close(connection.slot) }
+            if connection.pointee.peerHasClosed { return giveUpHandshake(connection) }
             guard let speaksTLS = TLSStream.beginsHandshake(socket) else { return }
             guard speaksTLS else {
                 // A close with unread input resets the connection, and the client may miss the error.
@@ -75,5 +81,39 @@ extension EventLoop {
         let failure = ConnectionFailure(reason: reason, address: connection.pointee.address)
         node.health.activity.withLock { $0.open.failedHandshakes.add(failure) }
         warnings.noteFailedHandshake(reason, address: connection.pointee.address)
+    }
+
+    // MARK: Logins
+
+    func closeExcessLogins() {
+        while let connection = logins.nextInExcess(clientsMax: limits.clientsMax) {
+            warnings.noteClosedBeforeLogin(connection, reason: "too many connections or bytes await a login")
+            logins.remove(connection)
+            scheduler.closeLater(connection)
+        }
+    }
+
+    func closeOverdueLogins() {
+        let oldestMilliseconds = steadyMilliseconds - limits.loginMillisecondsMax
+        for connection in logins.findOverdue(startedBeforeMilliseconds: oldestMilliseconds) {
+            if connection.pointee.handshake != nil {
+                reportHandshake("login-timeout has passed: check the client and the network", connection)
+            } else if case .awaited = connection.pointee.loginState {
+                warnings.noteClosedBeforeLogin(connection, reason: "login-timeout has passed")
+            }
+            scheduler.closeLater(connection)
+        }
+    }
+
+    /// If the certificate names no enabled user, the client remains the default user.
+    func logIn(_ connection: UnsafeMutablePointer<ClientConnection>, by certificate: Certificate) {
+        let names: [[UInt8]] =
+            switch node.settings.text(.tlsAuthClientsUser) {
+            case "cn": certificate.commonName.map { [$0] } ?? []
+            case "uri": certificate.uris
+            default: []
+            }
+        guard let user = names.compactMap({ node.users[$0] }).first(where: \.isOn) else { return }
+        connection.session.pointee.logIn(as: user, on: node)
     }
 }

@@ -9,7 +9,7 @@ import A2RESP
 import A2Uring
 import Synchronization
 
-extension EventLoop {
+extension ClientSockets {
     private static var bufferBytesKept: Int { 64 * 1024 }
     /// The most output sent to one connection per turn.
     private static var turnBytesMax: Int { 256 * 1024 }
@@ -151,8 +151,37 @@ extension EventLoop {
             && !connection.pointee.runsOnceSent
     }
 
-    /// Closes the connections that were marked for it in this turn.
-    func finishClosing() {
-        for slot in scheduler.takeClosing() { close(slot) }
+    // MARK: Pushes
+
+    @inline(__always)
+    func push(to slot: Int, _ write: (inout ReplyWriter) -> Void) {
+        guard let connection = connections[slot], !connection.pointee.closesAfterReply else { return }
+        if connection.pointee.defersPushes {
+            var aside = ReplyWriter(capacity: 128)
+            aside.protocolVersion = connection.reply.pointee.protocolVersion
+            write(&aside)
+            connection.pointee.deferredPushes += aside.takeAll()
+        } else {
+            write(&connection.reply.pointee)
+            if syncsBeforeReply, node.diskGate == nil { connection.pointee.replyPosition = node.backlog.end }
+            scheduler.notePush(to: connection)
+        }
+        checkPushes(connection)
+    }
+
+    /// Call when the reply that delayed them is complete or sent.
+    func sendDeferredPushes(_ connection: UnsafeMutablePointer<ClientConnection>) {
+        guard !connection.pointee.deferredPushes.isEmpty, !connection.pointee.defersPushes else { return }
+        let bytes = exchange(&connection.pointee.deferredPushes, with: [])
+        push(to: connection.slot) { $0.buffer.append(bytes) }
+    }
+
+    func schedulePushed() {
+        scheduler.takePushed { slot in
+            guard let connection = connections[slot] else { return }
+            connection.pointee.hasPushes = false
+            connection.pointee.countMemory(on: node)
+            scheduler.schedule(connection)
+        }
     }
 }

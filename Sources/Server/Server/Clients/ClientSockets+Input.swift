@@ -7,7 +7,7 @@ import A2OS
 import A2RESP
 import A2Uring
 
-extension EventLoop {
+extension ClientSockets {
     /// The most input read from one connection per turn, so that a flooding client does not starve the others.
     private static var turnBytesMax: Int { 256 * 1024 }
 
@@ -25,12 +25,6 @@ extension EventLoop {
         return true
     }
 
-    func finishReceives(_ transfers: TransferBatch) {
-        transfers.run { slot, result in
-            if let connection = connections[slot] { receive(connection, firstResult: result) }
-        }
-    }
-
     /// A waiting client's input stays in the socket, as backpressure.
     @inline(__always)
     private func leavesInput(of connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
@@ -40,16 +34,17 @@ extension EventLoop {
     }
 
     /// Reads until the socket is drained or the connection's share of the turn is used up. With `firstResult`, a batch
-    /// has made the first read.
-    @inline(__always)
-    func receive(_ connection: UnsafeMutablePointer<ClientConnection>, firstResult: Int? = nil) {
-        if connection.pointee.handshake != nil { return }
+    /// has made the first read. Returns false at the end of the input.
+    @inline(__always) @discardableResult
+    func receive(_ connection: UnsafeMutablePointer<ClientConnection>, firstResult: Int? = nil) -> Bool {
+        if connection.pointee.handshake != nil { return true }
         var firstResult = firstResult
         if firstResult == nil, leavesInput(of: connection) {
             connection.pointee.mayHaveInput = true
-            return
+            return true
         }
         var total = 0
+        var isOpen = true
         connection.pointee.mayHaveInput = false
         while true {
             let (got, wanted) =
@@ -57,7 +52,8 @@ extension EventLoop {
                 ? connection.pointee.receiveArgument(on: node)
                 : receiveIntoQuery(connection, result: firstResult.take())
             if got <= 0 {
-                if got != -11 { end(connection, got) }
+                isOpen = got == -11
+                if !isOpen { end(connection, got) }
                 break
             }
             total += got
@@ -78,6 +74,7 @@ extension EventLoop {
             LoopCounters.bump(counters.reads, 1)
             scheduler.makeReady(connection)
         }
+        return isOpen
     }
 
     @inline(__always)
@@ -99,8 +96,6 @@ extension EventLoop {
     /// The peer has closed its side, or the connection broke. What it sent before is still executed.
     private func end(_ connection: UnsafeMutablePointer<ClientConnection>, _ result: Int) {
         connection.pointee.hasEnded = true
-        // The awaited event may never happen, and the client would not read the reply.
-        abandonWait(connection)
         if case .peers = connection.pointee.suspension { connection.pointee.closesAfterReply = true }
         if result < 0 { connection.pointee.abort() }
         scheduler.makeReady(connection)

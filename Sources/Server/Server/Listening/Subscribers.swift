@@ -38,8 +38,8 @@ struct Subscriptions {
 
 /// The slots subscribed to each topic.
 struct Subscribers {
-    fileprivate var channels: [Topic: Set<Int>] = [:]
-    fileprivate var patterns: [Topic: Set<Int>] = [:]
+    private var channels: [Topic: Set<Int>] = [:]
+    private var patterns: [Topic: Set<Int>] = [:]
     private let table: ChannelTable
     private let loopIndex: Int
 
@@ -96,29 +96,20 @@ struct Subscribers {
     }
 }
 
-extension EventLoop {
+extension Subscribers {
     /// From this size on, all subscribers share one copy of a payload.
     private static var sharedPayloadBytesMin: Int { 4096 }
 
-    /// For RESET, and when a connection closes.
-    func stopListening(_ connection: UnsafeMutablePointer<ClientConnection>) {
-        let session = connection.session
-        executor.unwatch(session)
-        subscribers.removeAll(of: connection)
-        if session.pointee.tracking != nil { node.listeners.tracking.set(nil, of: session) }
-        monitors.remove(connection.slot, session)
-    }
-
-    func deliver(_ publication: Publication) {
-        if let slots = subscribers.channels[publication.channel] { deliver(publication, to: slots, by: nil) }
-        let matching = subscribers.patterns.lazy.filter { $0.key.matches(publication.channel) }
+    func deliver(_ publication: Publication, through sockets: ClientSockets) {
+        if let slots = channels[publication.channel] { deliver(publication, to: slots, by: nil, sockets) }
+        let matching = patterns.lazy.filter { $0.key.matches(publication.channel) }
         for (pattern, slots) in matching.sorted(by: { $0.key < $1.key }) {
-            deliver(publication, to: slots, by: pattern)
+            deliver(publication, to: slots, by: pattern, sockets)
         }
     }
 
     /// The message is encoded once: the two protocols differ in its first byte alone.
-    private func deliver(_ publication: Publication, to slots: Set<Int>, by pattern: Topic?) {
+    private func deliver(_ publication: Publication, to slots: Set<Int>, by pattern: Topic?, _ sockets: ClientSockets) {
         var message = ReplyWriter(capacity: 256)
         message.array(pattern == nil ? 3 : 4)
         message.bulk(pattern != nil ? "pmessage" : publication.channel.kind == .channel ? "message" : "smessage")
@@ -129,7 +120,7 @@ extension EventLoop {
             ? nil : publication.payload.withView { CountedBlock.copying($0) }
         if block == nil { message.bulk(bytes: publication.payload) }
         func send(to slot: Int) {
-            push(to: slot) { reply in
+            sockets.push(to: slot) { reply in
                 reply.buffer.append(UInt8(ascii: reply.protocolVersion == 3 ? ">" : "*"))
                 reply.buffer.append(message.buffer.view.dropFirst(1))
                 guard let block else { return }

@@ -7,31 +7,11 @@ import A2Options
 import A2RESP
 import A2Remote
 
-extension EventLoop {
+extension ClientSockets {
     /// With more pending output than this, a client's next requests wait.
     private static var replyBytesMax: Int { 1 << 20 }
     /// An unfinished request of this size is rejected if client memory is exhausted.
     private static var unfinishedBytesMin: Int { 1 << 20 }
-
-    /// `changed` are the slots whose memory may have grown.
-    func evictClients(changed: some Sequence<Int>) {
-        for slot in changed { eviction.charge(slot, connections[slot]) }
-        while let (slot, bytes) = eviction.nextVictim(among: connections, bytesMax: limits.clientBytesMax),
-            let connection = connections[slot]
-        {
-            warnings.noteClosed(connection, "it uses the most memory", bytes: bytes, limit: .maxmemoryClients)
-            LoopCounters.bump(counters.clientsEvicted, 1)
-            close(slot)
-            eviction.charge(slot, nil)
-        }
-    }
-
-    /// Sends the turn's replies first, because what the sockets take is not charged.
-    func flushAndEvict() {
-        let sending = scheduler.scheduled
-        flushScheduled()
-        evictClients(changed: sending)
-    }
 
     // MARK: Requests
 
@@ -41,7 +21,7 @@ extension EventLoop {
     @inline(__always)
     func mustSendFirst(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         let waiting = connection.pointee.unsentBytes
-        return waiting > Self.replyBytesMax && connection.pointee.query.count < waiting && !isStopping
+        return waiting > Self.replyBytesMax && connection.pointee.query.count < waiting && !scheduler.isStopping
     }
 
     /// Call after sending replies. The client's requests resume in the next turn.
@@ -147,7 +127,6 @@ extension EventLoop {
                 giveUp(connection)
             }
         }
-        finishClosing()
     }
 
     private func giveUp(_ connection: UnsafeMutablePointer<ClientConnection>) {

@@ -1,0 +1,94 @@
+/// Follows conversions and the phases of a migration, and reports when a loop's clients are where these want them.
+import A2Base
+import A2Commands
+import A2Execution
+import A2Migration
+import A2NodeState
+import A2Remote
+import A2Strong
+import Synchronization
+
+extension LoopRouting {
+    /// A blocked client whose keys are no longer on this node's partitions.
+    typealias Displaced = (waiter: Waiter, connection: UnsafeMutablePointer<ClientConnection>, destination: Destination)
+
+    // MARK: Strong keyspaces
+
+    /// Nil unless the loop has yet to adopt a change.
+    var changedKeyspaces: KeyspaceDirectory.Contents? {
+        let directory = node.cluster.keyspaces
+        return directory.generation == counters.keyspaceGeneration.load(ordering: .relaxed) ? nil : directory.contents
+    }
+
+    /// A client that is blocked on CRDT keys under a new prefix would wait forever, or move an element there.
+    func clients(displacedBy contents: KeyspaceDirectory.Contents) -> [Displaced] {
+        let trials = contents.adopting.filter { $0.definition.adoption?.isForced == false }
+        var displaced: [Displaced] = []
+        for (waiter, connection) in connections.blocked {
+            let keys = waiter.keys + (waiter.destination.map { [$0] } ?? [])
+            // An `AdoptionTrial` sees only new commands.
+            for trial in trials where trial.definition.database == waiter.database {
+                guard 1..<keys.count ~= keys.count(where: { $0.name.withView(trial.definition.contains) }) else {
+                    continue
+                }
+                let text = "a blocking command from \(connection.session.pointee.address.text)"
+                node.cluster.keyspaces.obstacles.withLock { $0[trial.id] = text }
+            }
+            let isAffected = keys.contains { key in
+                key.name.withView { contents.map.keyspace(of: $0, database: key.database) } != nil
+            }
+            guard isAffected, !keyspaces.faults.contains(.leavesWaiters) else { continue }
+            waiter.command.forEach { command, arguments in
+                let destination = Router.destination(
+                    of: command, arguments, connection.session.pointee, in: Topology(keyspaces: contents.map))
+                if case .thisNode = destination { return }
+                displaced.append((waiter, connection, destination))
+            }
+        }
+        return displaced
+    }
+
+    /// Call once the displaced clients have left. Returns whether a conversion has just taken effect.
+    func adopt(_ contents: KeyspaceDirectory.Contents, blocked: BlockedClients) -> Bool {
+        let hasConverted = keyspaces.followedEpoch != contents.map.epoch
+        if hasConverted, !blocked.isSettled(among: connections) { return false }
+        keyspaces.followedEpoch = contents.map.epoch
+        counters.keyspaceGeneration.store(contents.generation, ordering: .releasing)
+        return hasConverted
+    }
+
+    // MARK: A migration from Redis
+
+    var hasUnreportedPhase: Bool { source.generation != counters.migrationGeneration.load(ordering: .relaxed) }
+
+    private func isMigrated(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
+        !connection.session.pointee.spread.isHosted && source.migration.diverts(connection.session.pointee.database)
+    }
+
+    var clientsDisplacedByMigration: [Displaced] {
+        connections.blocked.filter { isMigrated($0.connection) }.map { ($0.waiter, $0.connection, .source) }
+    }
+
+    /// Call once the displaced clients have left, and again in each turn while `hasUnreportedPhase`.
+    func reportPhase(blocked: BlockedClients) {
+        let migration = source.migration
+        if migration.stance != .serves {
+            guard remote.divert(migration, now: steadyMilliseconds), !isWritingMigratedKeys,
+                blocked.isSettled(among: connections), migration.stance != .holds || source.isDrained
+            else { return }
+        }
+        counters.migrationGeneration.store(source.generation, ordering: .releasing)
+    }
+
+    private var isWritingMigratedKeys: Bool {
+        connections.slots.contains { connection in
+            guard let connection, isMigrated(connection) else { return false }
+            switch connection.pointee.suspension {
+            case .thread, .keyMigration, .walk, .tokens:
+                let flags = connection.pointee.lastCommand?.pointee.flags ?? []
+                return flags.mayWrite || flags.contains(.runsTransaction)
+            default: return false
+            }
+        }
+    }
+}

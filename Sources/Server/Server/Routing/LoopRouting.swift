@@ -1,0 +1,237 @@
+/// One loop's part in the cluster: its links, the batches of its clients, and the clients that it hosts for other nodes.
+///
+/// It runs no command. What the loop has to do for a client comes back as an `Event`, or as a list of clients.
+import A2Backlog
+import A2Base
+import A2Commands
+import A2Consensus
+import A2Execution
+import A2Migration
+import A2NodeState
+import A2OS
+import A2PeerWire
+import A2RESP
+import A2Remote
+import A2Strong
+import Synchronization
+
+final class LoopRouting {
+    /// The work of a home. The order matters, because a link may close after its requests.
+    enum Event {
+        case message(ForwardedMessage, on: LinkEnd)
+        case linkOpened(LinkEnd)
+        case linkClosed(LinkEnd)
+    }
+
+    let remote: RemoteSession
+    let homes: HomeDestination
+    let keyspaces: KeyspaceDestination
+    let source: SourceDestination
+    let spread: PlacementFollower
+    let links: DirectLinkTable
+    let hosted: HostedClients
+    /// Only the first loop has it.
+    let catalog: CatalogDriver?
+    /// Until then, a turn skips all of the above.
+    var isInUse = false
+    let shared: ProcessState
+    let node: Node
+    let connections: ConnectionTable
+    let counters: LoopCounters
+    private let scheduler: Scheduler
+
+    private static var handoverPollMilliseconds: Int64 { 2 }
+
+    init(_ sockets: ClientSockets) {
+        let index = sockets.index
+        shared = sockets.shared
+        node = sockets.node
+        connections = sockets.connections
+        counters = sockets.counters
+        scheduler = sockets.scheduler
+        let lease = node.backlog.log.map(\.leaseMilliseconds).flatMap { $0 < .max ? $0 : nil }
+        keyspaces = KeyspaceDestination(
+            node: node, loop: index, leaseMilliseconds: lease ?? SystemClock.wallMilliseconds)
+        homes = HomeDestination(node: node)
+        source = SourceDestination(node: node)
+        remote = RemoteSession(
+            node: node, destinations: [homes, keyspaces, source], statistics: node.statistics.loops[index],
+            random: SeededRandom(seed: Entropy.seed))
+        remote.defaultConsistency = sockets.limits.consistency
+        spread = PlacementFollower(node, homes: homes, loopIndex: index)
+        links = DirectLinkTable(for: .commands(loop: index), peerThread: shared.peers, logger: shared.logger)
+        hosted = HostedClients(sockets)
+        catalog = index == 0 ? CatalogDriver(shared) : nil
+    }
+
+    var steadyMilliseconds: Int64 { scheduler.nowMilliseconds }
+
+    // MARK: Commands
+
+    func relay(_ commands: [[[UInt8]]], to peer: UInt8, for connection: UnsafeMutablePointer<ClientConnection>) {
+        node.cluster.routing.relayedRequests.add(1, ordering: .relaxed)
+        links.requestLinks()
+        remote.relay(commands, to: peer, from: connection.caller)
+        sendBatch(of: connection)
+    }
+
+    /// The reply from `replyStart` on is held back only where nothing else holds it.
+    func updateTracking(of connection: UnsafeMutablePointer<ClientConnection>, replyStart: ReplyWriter.Mark? = nil) {
+        guard !connection.session.pointee.spread.isHosted else { return }
+        let isHeld = connection.pointee.isSuspended || remote.isBatchOpen || connection.pointee.quorum?.mark != nil
+        remote.updateTracking(of: connection.caller, replyStart: isHeld ? nil : replyStart)
+    }
+
+    /// Suspends the client until its open batch has completed.
+    func sendBatch(of connection: UnsafeMutablePointer<ClientConnection>, waitedMilliseconds: Int64 = 0) {
+        isInUse = true
+        remote.send(from: connection.caller, waitedMilliseconds: waitedMilliseconds, now: steadyMilliseconds)
+        scheduler.suspend(connection, for: .remote(isBlocked: false))
+    }
+
+    /// Nil for a command that another node has routed.
+    @inline(never)
+    func migration(for session: UnsafeMutablePointer<Session>) -> MigrationView? {
+        guard !session.pointee.spread.isHosted || session.pointee.spread.isRoutedAgain else { return nil }
+        source.adoptMigration(now: steadyMilliseconds)
+        return source.migration
+    }
+
+    // MARK: Turns
+
+    private var hasOutput: Bool {
+        remote.hasEvents || homes.hasMessages || keyspaces.hasMessages || hosted.hasMessages
+    }
+
+    var isIdle: Bool { remote.isIdle && keyspaces.isIdle && !hasOutput }
+
+    var nextMilliseconds: Int64 {
+        if hasOutput { return 0 }
+        let destinations = min(homes.nextTickMilliseconds, keyspaces.nextTickMilliseconds, source.nextTickMilliseconds)
+        return min(destinations, min(nextLinkMilliseconds, catalog?.nextStepMilliseconds ?? .max))
+    }
+
+    private var nextLinkMilliseconds: Int64 {
+        min(links.nextMilliseconds, hosted.handovers.isIdle ? .max : steadyMilliseconds + Self.handoverPollMilliseconds)
+    }
+
+    var linkWaitMilliseconds: Int {
+        Int(min(max(nextLinkMilliseconds - steadyMilliseconds, 0), DirectLinkTable.sweepMilliseconds))
+    }
+
+    func tick() {
+        isInUse = true
+        keyspaces.tick(now: steadyMilliseconds)
+        homes.tick(now: steadyMilliseconds, isBusyHere: spread.hasScriptJobs)
+    }
+
+    /// Ignores the messages for other parts of the loop.
+    func take(_ message: LoopMessage, _ poller: borrowing Poller) {
+        let now = steadyMilliseconds
+        switch message {
+        case .peers(let peers): return links.follow(peers)
+        case .link(let link): links.adopt(link, poller, now: now)
+        case .ownerCall(let call, let reply):
+            if !scheduler.isStopping { keyspaces.start(call, now: now, completion: reply.post) }
+        case .keyspaces(let request, let reply): catalog?.submit(request, reply, now: now)
+        case .strong(let events):
+            for event in events {
+                keyspaces.handle(event, now: now)
+                catalog?.keeper.handle(event, now: now)
+            }
+        case .migrationChanged: break
+        default: return
+        }
+        isInUse = true
+    }
+
+    /// The consequences of the rounds that have ended, and whether writes to tracked keys may have gone unreported.
+    func takeRemoteEvents() -> (events: [(client: ClientAddress, event: RemoteSession.Event)], hasLostTracking: Bool) {
+        let events = remote.takeEvents(now: steadyMilliseconds)
+        for link in exchange(&spread.routes.silentLinks, with: []) { links.suspect(link) }
+        return (events, exchange(&spread.routes.hasLostTracking, with: false))
+    }
+
+    func receiveFromLinks() -> [Event] {
+        var events: [Event] = []
+        for (link, event) in links.receive(now: steadyMilliseconds) {
+            switch event {
+            case .opened where link.isDialler: homes.linkOpened(link.end, now: steadyMilliseconds)
+            case .opened: events.append(.linkOpened(link.end))
+            case .closed where link.isDialler: homes.linkClosed(link.end, now: steadyMilliseconds)
+            case .closed: events.append(.linkClosed(link.end))
+            case .received(.addressed(let bytes)) where !link.hasFailed:
+                if let message = ForwardedMessage(decoding: bytes) {
+                    receive(message, on: link.end, &events)
+                } else {
+                    links.fail(link.end, reason: "it sent a malformed request or reply")
+                }
+            case .received, .progressed: break
+            }
+        }
+        return events
+    }
+
+    private func receive(_ message: ForwardedMessage, on link: LinkEnd, _ events: inout [Event]) {
+        let key = HostedClient.Key(link: link, id: message.id)
+        let isRefused = scheduler.isStopping && link != .loopback
+        switch message.content {
+        case .request where isRefused, .subscribe(_, isAwaited: true) where isRefused:
+            hosted.post(.reply(ForwardedReply(.stopping)), to: key)
+        case .subscribe where isRefused: break
+        case .request, .subscribe, .cancel, .release: events.append(.message(message, on: link))
+        case .askVersions, .awaitVersions: hosted.handovers.add(message, from: link, now: steadyMilliseconds)
+        default: homes.receive(message, on: link, now: steadyMilliseconds)
+        }
+    }
+
+    /// Returns what has come through the loopback. `versions` returns nil for a partition that is locked for long.
+    func sendForwardedMessages(versions: (Int) -> VersionVector?) -> [Event] {
+        var events: [Event] = []
+        if !hosted.handovers.isIdle { hosted.answerHandovers(now: steadyMilliseconds, versions: versions) }
+        for (link, message) in hosted.takeMessages() + homes.takeMessages() {
+            if link == .loopback {
+                receive(message, on: link, &events)
+            } else {
+                links.queue(.addressed(message.encoded), on: link)
+            }
+        }
+        links.send()
+        return events
+    }
+
+    func sendStrongMessages() {
+        var local = [ConsensusEvent]()
+        var inputs = [ConsensusInput]()
+        let own = node.id
+        for message in keyspaces.takeMessages() {
+            if message.node == own, case .runner = ReceivingThread(message.bytes) {
+                local.append(.received(message.bytes, from: LinkEnd(node: own)))
+            } else {
+                inputs.append(.send(message))
+            }
+        }
+        if !local.isEmpty { shared.runners.post(local) }
+        shared.voting.post(inputs)
+    }
+
+    /// Tells the origin once that a hosted command has blocked. Returns false if it must not wait any longer.
+    func noteWait(of client: HostedClient) -> Bool {
+        if let quorum = client.connection.pointee.quorum, quorum.isAboutToAsk {
+            for slot in client.session.laterSlots {
+                quorum.expectCommand(in: PartitionSet(Int(slot) / Slots.perPartition))
+            }
+        }
+        switch (client.phase, client.connection.pointee.suspension) {
+        case (.cancelled, _): return false
+        case (.running, .keys(let waiter)): hosted.post(HostedSession.blocked(waiter), to: client.key)
+        case (.running, .remote(isBlocked: true)):
+            let timeout = remote.timeoutMilliseconds(of: client.connection.session.pointee.id)
+            hosted.post(.blocked(timeoutMilliseconds: timeout, body: []), to: client.key)
+        case (.running, .peers): hosted.post(.blocked(timeoutMilliseconds: 0, body: []), to: client.key)
+        default: return true
+        }
+        client.phase = .blocked
+        return true
+    }
+}
