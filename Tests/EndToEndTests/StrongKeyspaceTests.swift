@@ -104,7 +104,8 @@ extension EndToEnd {
             #expect(scanned.sorted() == names.sorted())
 
             let crossing = [
-                "MGET a:1 b:1", "RENAME a:1 c:1", "MOVE a:1 2", "MOVE c:1 1", "COPY c:1 c:2 DB 1", "SORT c:l BY a:*",
+                "MSET a:1 1 b:1 1", "MSETNX a:1 1 c:1 1", "RENAME a:1 c:1", "MOVE a:1 2", "MOVE c:1 1",
+                "COPY c:1 c:2 DB 1", "SORT c:l BY a:*",
                 "SORT a:l GET *", "WATCH a:1 c:1", "EVAL redis.call('incr','a:1')redis.call('incr','c:1') 0",
                 "EVAL redis.call('incr','c:1')redis.call('incr','a:1') 0", "EVAL redis.call('flushdb') 1 c:1",
                 "EVAL redis.call('select',2)redis.call('incr','a:1') 1 a:1",

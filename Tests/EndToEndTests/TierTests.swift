@@ -11,5 +11,9 @@ extension EndToEnd {
                 "full_tier",
             ])
         func steps(name: String) throws { try runSteps(name, of: "tier.py") }
+
+        @Test(
+            "Every type and system record passes every export, with no blocking load", arguments: ["whole", "spread"])
+        func exports(name: String) throws { try runSteps(name, of: "exports.py") }
     }
 }

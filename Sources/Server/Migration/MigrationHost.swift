@@ -100,6 +100,27 @@ public struct MigrationHost: Sendable {
 
     func isDurable(_ position: UInt64) -> Bool { node.backlog.log == nil || node.isOnDisk(position) }
 
+    /// Takes the next steps of a pledge. Returns the versions of `partitions` once they may be reported.
+    ///
+    /// The log reports positions of its own writes only, so `writeRecord` has to append one after the frames of the peers.
+    public func advance(
+        _ pledge: inout Pledge, of partitions: PartitionSet, _ client: DirectClient<HostLocking>,
+        isPrepared: () -> Bool, writeRecord: () -> Void
+    ) -> [VersionVector]? {
+        while true {
+            switch pledge.next(isPrepared: isPrepared, isDurable: isDurable) {
+            case .wait: return nil
+            case .report(let versions): return versions
+            case .sync:
+                let versions = client.versions(of: partitions)
+                writeRecord()
+                pledge.noteSync(upTo: node.backlog.end, versions: versions)
+                probe("a member syncs for a switch-over")
+                if pledge.awaitsDisk { keyspaces.requestSync() }
+            }
+        }
+    }
+
     /// On spread data the node of an order first takes the partitions that it lacks; see `Placement.follower`.
     func holdsAllPartitions() throws(FollowFailure) -> Bool {
         guard node.cluster.holdings.isSpread else { return true }
@@ -121,6 +142,14 @@ public struct MigrationHost: Sendable {
 }
 
 extension DirectClient {
+    /// Reads the clock under the lock, so that it is no earlier than an expiry that was announced.
+    public func visitNow(_ partition: Int, _ body: (PartitionVisit) -> Void) {
+        visit(partition) { visit in
+            setClock(SystemClock.wallMilliseconds)
+            body(visit)
+        }
+    }
+
     /// One for each partition, and empty for those that are not listed.
     public func versions(of partitions: PartitionSet) -> [VersionVector] {
         (0..<Slots.partitionCount).map { index in

@@ -224,4 +224,5 @@ def disaster():
     assert "SignatureDoesNotMatch" in tool(f"backup list {store}", 3)
 
 
-run(globals())
+if __name__ == "__main__":
+    run(globals())

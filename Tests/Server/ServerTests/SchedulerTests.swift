@@ -10,7 +10,7 @@ import Testing
     @Test("Deadlines pass in order, and an ended or replaced wait leaves nothing behind", arguments: 0..<UInt64(5))
     func deadlines(seed: UInt64) {
         var random = SeededRandom(seed: seed)
-        var table = ConnectionTable()
+        let table = ConnectionTable()
         let counters = LoopCounters()
         let scheduler = Scheduler(counters)
         let connections = (1...UInt64(40)).map {

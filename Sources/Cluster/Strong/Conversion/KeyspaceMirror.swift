@@ -17,7 +17,7 @@ public final class KeyspaceMirror {
     }
 
     /// Calls `show` for each key that is complete after its copy. Returns the names of the keys that it needs whole.
-    public func apply(_ batch: CopyBatch, unixMilliseconds: Int64, show: (KeyCopy, KeyHandle) -> Void) -> [[UInt8]] {
+    public func apply(_ batch: CopyBatch, unixMilliseconds: Int64, show: (FedKey) -> Void) -> [[UInt8]] {
         let database = state.definition.database
         var missing: [[UInt8]] = []
         state.timeMilliseconds = unixMilliseconds
@@ -31,7 +31,11 @@ public final class KeyspaceMirror {
             copy.key.name.withView { name in
                 runner.visit { visit in
                     let key = visit.key(name, database: database)
-                    show(copy, key)
+                    let changed = copy.kind == .changes ? copy.elements.map(\.name) : nil
+                    show(
+                        FedKey(
+                            WaitedKey(database: database, name: copy.key.name), key, in: visit, changedElements: changed
+                        ))
                     if (key.peekCollection()?.count ?? 0) <= KeyCopy.smallCountMax { key.delete() }
                 }
             }

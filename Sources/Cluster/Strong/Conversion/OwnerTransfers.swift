@@ -1,6 +1,7 @@
 /// Answers the `OwnerCall`s at a keyspace's owner: it writes the keys of an adoption, and feeds those of a release and
 /// of Redis replicas. A feed does not outlast its owner.
 import A2Base
+import A2Commands
 import A2Execution
 import A2Keyspace
 import A2NodeState
@@ -9,12 +10,12 @@ final class OwnerTransfers {
     private final class Feed {
         let node: UInt8
         let reader: UInt64
-        let keys: KeyFeed
+        let keys: KeyCopier
         var sentCount = 0
         var last = CopyBatch()
         var usedMilliseconds: Int64 = 0
 
-        init(node: UInt8, reader: UInt64, keys: KeyFeed) {
+        init(node: UInt8, reader: UInt64, keys: KeyCopier) {
             self.node = node
             self.reader = reader
             self.keys = keys
@@ -27,7 +28,7 @@ final class OwnerTransfers {
     private let state: KeyspaceState
     private let scope: KeyspaceScope
     private var coordinator = ConversionCoordinator()
-    private var feeds: [Feed] = [] { didSet { scope.feeds = feeds.map(\.keys.changes) } }
+    private var feeds: [Feed] = [] { didSet { scope.feeds = feeds.map(\.keys.feed.changes) } }
 
     private static let unusedMillisecondsMax: Int64 = 60_000
 
@@ -36,7 +37,7 @@ final class OwnerTransfers {
         self.scope = scope
     }
 
-    var releasedKeyCount: Int { feeds.filter(\.isOfRelease).reduce(0) { $0 + $1.keys.walkedCount } }
+    var releasedKeyCount: Int { feeds.filter(\.isOfRelease).reduce(0) { $0 + $1.keys.feed.walkedCount } }
 
     func review(_ runner: RequestExecutor) {
         if state.conversion.isUnderWay {
@@ -100,7 +101,7 @@ final class OwnerTransfers {
     {
         func isWanted(_ feed: Feed) -> Bool { feed.node == node && feed.reader == request.reader }
         if request.sequence == 0, !feeds.contains(where: isWanted) {
-            let keys = KeyFeed(state.definition, partitions: partitions, isOfKeyspace: true)
+            let keys = KeyCopier(state.definition, partitions: partitions, isOfKeyspace: true)
             feeds.append(Feed(node: node, reader: request.reader, keys: keys))
             runner.enter(state, scope)
         }

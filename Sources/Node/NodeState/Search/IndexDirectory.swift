@@ -60,23 +60,6 @@ public final class IndexDirectory: Sendable {
         public func index(namedOrAliased name: [UInt8]) -> StoredIndex? {
             index(named: name) ?? aliases[name].flatMap(index(named:))
         }
-
-        /// The commands that define these indexes, and then their aliases, on another server.
-        public var commands: [[[UInt8]]] {
-            var result: [[[UInt8]]] = []
-            for stored in indexes {
-                let words = stored.bytes.withView { (view: ByteView) -> [[UInt8]] in
-                    var reader = ByteReader(view)
-                    return reader.words()
-                }
-                result.append([Array("FT.CREATE".utf8)] + words)
-            }
-            for (alias, name) in aliases.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) })
-            where index(named: name) != nil {
-                result.append([Array("FT.ALIASADD".utf8), alias, name])
-            }
-            return result
-        }
     }
 
     private let current = Guarded(Contents())

@@ -56,6 +56,7 @@ final class SourceClient {
     }
 
     func beginRound(now: Int64) {
+        invariant(isIdle, "a client's commands would overtake those that the source still has")
         stage = .waiting
         patienceStartMilliseconds = now
     }

@@ -18,7 +18,7 @@ public struct WorkloadObserver {
         var allKeys = isTransaction ? exchange(&watchedKeys, with: []) : []
         var readKeys: Set<[UInt8]> = []
         var isScript = false
-        var isSplitBySlot = false
+        var splitRule: SpreadRule?
         var managingCommand: String?
         for words in commands {
             guard let found = words.first?.withView(CommandTable.shared.find) else { continue }
@@ -42,7 +42,9 @@ public struct WorkloadObserver {
                         WorkloadSummary.Use(kind, database: database, example: words[0].text.uppercased(), keys: keys))
                 }
                 isScript = isScript || command.pointee.flags.contains(.runsScript)
-                if case .split = command.pointee.spread { isSplitBySlot = !isTransaction && !isScript }
+                if case .split = command.pointee.spread, !isTransaction, !isScript {
+                    splitRule = command.pointee.spread
+                }
             }
         }
         if let name = managingCommand?.uppercased(), !allKeys.isEmpty {
@@ -50,9 +52,11 @@ public struct WorkloadObserver {
                 WorkloadSummary.Use(.mixedTransaction, database: database, example: "MULTI with \(name)", keys: allKeys)
             )
         }
-        guard let first = allKeys.first, allKeys.contains(where: { $0 != first }) else { return uses }
+        guard splitRule?.splitsAcrossKeyspaces != true, let first = allKeys.first,
+            allKeys.contains(where: { $0 != first })
+        else { return uses }
         let slot = first.withView(Slots.slot)
-        let crossesSlots = !isSplitBySlot && allKeys.contains { $0.withView(Slots.slot) != slot }
+        let crossesSlots = splitRule == nil && allKeys.contains { $0.withView(Slots.slot) != slot }
         let example = isTransaction ? "MULTI" : commands[0][0].text.uppercased()
         return uses + [
             WorkloadSummary.Use(

@@ -1,8 +1,7 @@
 /// Encodes the visible value of a key for a Redis replica: in its dump, or as commands that replace what it has.
 ///
 /// A small key is always sent whole. For a large collection the encoder remembers an `Outline` of what the replica has,
-/// and sends only the elements that have changed. A CRDT key's partition must be locked. A strong key is in a
-/// `KeyspaceMirror`.
+/// and sends only the elements that have changed.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -17,51 +16,23 @@ final class KeyEncoder {
     var expiryMarginMilliseconds: Int64 = 0
     private(set) var hasDumpedFieldDeadlines = false
     private let node: Node
-    private let feed: ChangeFeed
     private var layout = RDBLayout()
     private var value = ByteBuffer(capacity: 4096)
     private var outlines: [WaitedKey: Outline] = [:]
-    /// Keys with a write that may outlive their deadline, which no announcement reports.
-    private var dueKeys: [WaitedKey: Int64] = [:]
     private var hasReadLargeKey = false
 
     private static let largeCountMin = KeyCopy.smallCountMax + 1
 
-    init(_ node: Node, _ feed: ChangeFeed) {
-        self.node = node
-        self.feed = feed
-    }
+    init(_ node: Node) { self.node = node }
 
     /// Whether a large collection was sent whole since the last call.
     func takeHasReadLargeKey() -> Bool { exchange(&hasReadLargeKey, with: false) }
 
-    func noteDueKeys(at nowMilliseconds: Int64) {
-        for (key, deadline) in dueKeys where deadline <= nowMilliseconds {
-            dueKeys[key] = nil
-            feed.note(key)
-        }
-    }
-
-    func libraries(_ visit: PartitionVisit) -> [[UInt8]] {
-        var texts: [[UInt8]] = []
-        let stored = visit.key(StoredCode.libraries.key, database: StoredCode.database).peekCollection()
-        stored?.forEach { $0.withBytes { texts.append($0.array) } }
-        return texts
-    }
-
     /// A replica gets the deadlines of fields as commands, because Redis and Valkey store them in different formats,
     /// and older releases in none. If the dump `isFinal`, it has to hold them.
-    func dump(_ key: WaitedKey, _ visit: PartitionVisit, isFinal: Bool, to output: inout ByteBuffer) {
-        _ = feed.take(key, in: visit.partition.pointee.index)
-        guard !isHidden(key) else { return }
-        key.name.withView { name in
-            let handle = visit.key(name, database: key.database)
-            dump(key, handle, isFinal: isFinal, to: &output)
-            if !isFinal, handle.peekCollection()?.hasFieldDeadlines == true { feed.note(key) }
-        }
-    }
-
-    private func dump(_ key: WaitedKey, _ handle: KeyHandle, isFinal: Bool, to output: inout ByteBuffer) {
+    func dump(_ fed: FedKey, isFinal: Bool, to output: inout ByteBuffer) {
+        let key = fed.key
+        let handle = fed.handle
         guard handle.exists else { return }
         value.removeAll()
         if let text = string(of: handle) {
@@ -76,47 +47,9 @@ final class KeyEncoder {
         if !isFinal { remember(key, handle) }
     }
 
-    /// Whether it is a CRDT copy of a strong key, which a conversion makes or leaves for a while.
-    private func isHidden(_ key: WaitedKey) -> Bool {
-        node.cluster.keyspaces.generation != 0
-            && key.name.withView { node.cluster.keyspaces.map.keyspace(of: $0, database: key.database) } != nil
-    }
-
-    func send(_ key: WaitedKey, _ visit: PartitionVisit) {
-        guard let change = feed.take(key, in: visit.partition.pointee.index), !isHidden(key) else { return }
-        key.name.withView { name in
-            switch key.database {
-            case StoredCode.database where name == StoredCode.libraries.key:
-                commands.append("MULTI")
-                commands.append("FUNCTION", then: ["FLUSH"])
-                for text in libraries(visit) { commands.append("FUNCTION", Array("LOAD".utf8), text) }
-                commands.append("EXEC")
-            case QuotaLedger.database:
-                for database in 0..<node.clientDatabaseCount where visit.key(name, database: database).type == .quota {
-                    sendWhole(WaitedKey(database: database, name: key.name), visit.key(name, database: database))
-                }
-            case Limits.databasesMax...: break
-            default:
-                let handle = visit.key(name, database: key.database)
-                let names = change.elements.sorted { $0.lexicographicallyPrecedes($1) }
-                if change.type != handle.type || !sendElements(names, key, handle) { sendWhole(key, handle) }
-                remember(key, handle)
-            }
-        }
-    }
-
-    // MARK: Strong keys
-
-    func dump(strongKey handle: KeyHandle, isFinal: Bool, to output: inout ByteBuffer) {
-        let key = WaitedKey(database: handle.database, name: handle.name.array)
-        dump(key, handle, isFinal: isFinal, to: &output)
-        if !isFinal, handle.peekCollection()?.hasFieldDeadlines == true { sendWhole(key, handle) }
-    }
-
-    func send(_ copy: KeyCopy, strongKey handle: KeyHandle) {
-        let key = WaitedKey(database: handle.database, name: copy.key.name)
-        if copy.kind != .changes || !sendElements(copy.elements.map(\.name), key, handle) { sendWhole(key, handle) }
-        remember(key, handle)
+    func send(_ fed: FedKey) {
+        if fed.changedElements.map({ sendElements($0, fed.key, fed.handle) }) != true { sendWhole(fed.key, fed.handle) }
+        remember(fed.key, fed.handle)
     }
 
     // MARK: Values
@@ -141,7 +74,6 @@ final class KeyEncoder {
         let collection = handle.peekCollection()
         let outline = collection.flatMap { $0.count >= Self.largeCountMin ? Outline($0) : nil }
         if outline != nil || !outlines.isEmpty { outlines[key] = outline }
-        if let deadline = handle.deadlineWithSurvivors { dueKeys[key] = deadline }
     }
 
     private func sendWhole(_ key: WaitedKey, _ handle: KeyHandle) {

@@ -1,6 +1,8 @@
 /// The commands for a Redis replica, encoded.
 import A2Base
 import A2NodeState
+import A2RESP
+import A2RESPClient
 
 final class ReplicaCommands {
     var bytes = ByteBuffer(capacity: 64 << 10)
@@ -38,6 +40,11 @@ final class ReplicaCommands {
     }
 
     func add(words: some Sequence<String>) { for word in words { word.withBytes(add) } }
+
+    func append(words: [[UInt8]]) {
+        commandCount += 1
+        bytes.append(request: words)
+    }
 
     func append(_ name: StaticString, _ arguments: [UInt8]..., then words: [String] = []) {
         begin(name, count: arguments.count + words.count)

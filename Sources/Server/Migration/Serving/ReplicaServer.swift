@@ -22,7 +22,7 @@ public final class ReplicaServer {
     private let client: DirectClient<HostLocking>
     private let encoder: KeyEncoder
     /// Nil if only functions are wanted.
-    private let strongKeys: StrongKeyReader?
+    private let keys: NodeFeed?
     private var nextCheckMilliseconds: Int64 = 0
     private var nextPingMilliseconds: Int64 = 0
     private var isPreparingDump = true
@@ -68,9 +68,10 @@ public final class ReplicaServer {
         self.request = request
         self.feed = feed
         client = host.client(replaysPrimary: false)
-        encoder = KeyEncoder(host.node, feed)
-        strongKeys =
-            request.scope == .functions ? nil : try StrongKeyReader(host, tracksChanges: request.scope == .stream)
+        encoder = KeyEncoder(host.node)
+        keys =
+            request.scope == .functions
+            ? nil : try NodeFeed(host, changes: feed, tracksChanges: request.scope == .stream)
     }
 
     private func serve() throws(ReplicaFailure) {
@@ -101,7 +102,7 @@ public final class ReplicaServer {
         }
         if let obstacle = node.obstacleToRedisReplication(as: .primary) { throw ReplicaFailure(obstacle) }
         if node.isLoading { throw ReplicaFailure("this node is loading its data") }
-        try strongKeys?.check()
+        try keys?.strong.check()
         try link.receive(expectsOffsets: request.hasOffsets && !isPreparingDump)
         feed.update {
             $0.acknowledgedOffset = link.acknowledgedOffset
@@ -133,44 +134,20 @@ public final class ReplicaServer {
             guard output.count >= Self.chunkBytes else { return }
             try ReplicaFailure.wrapping { try file.append(output.view) }
             output.removeAll()
-            client.setClock(SystemClock.wallMilliseconds)
             try check()
         }
-        for text in client.visit(StoredCode.partition, encoder.libraries) {
-            text.withView { RDBLayout.append(library: $0, to: &output) }
+        for entry in client.visit(SystemRecord.partition, { SystemRecord.libraries.entries(in: $0) }) {
+            entry.creation.last?.withView { RDBLayout.append(library: $0, to: &output) }
         }
-        for partition in 0..<(request.scope == .functions ? 0 : Slots.partitionCount) {
-            client.setClock(SystemClock.wallMilliseconds)
-            for database in 0..<host.node.clientDatabaseCount {
-                var cursor: UInt64? = 0
-                while let at = cursor {
-                    cursor = client.visit(partition) { dumpSlice(database, from: at, $0, &output) }
-                    try spoolIfFull()
-                }
-            }
-        }
-        try strongKeys?.forEachKey(
-            { encoder.dump(strongKey: $1, isFinal: request.scope != .stream, to: &output) }, afterBatch: spoolIfFull)
-        try strongKeys?.check()
+        let isFinal = request.scope != .stream
+        try keys?.forEachKey(
+            { fed in
+                encoder.dump(fed, isFinal: isFinal, to: &output)
+                if !isFinal, fed.handle.peekCollection()?.hasFieldDeadlines == true { keys?.repeatLater(fed.key) }
+            }, pause: spoolIfFull)
         output.append(RDBLayout.endMarker)
         try ReplicaFailure.wrapping { try file.append(output.view) }
         return file
-    }
-
-    private func dumpSlice(_ database: Int, from start: UInt64, _ visit: PartitionVisit, _ output: inout ByteBuffer)
-        -> UInt64?
-    {
-        var names: [[UInt8]] = []
-        var cursor: UInt64? = start
-        for _ in 0..<8 {
-            guard let at = cursor else { break }
-            cursor = visit.visitKeys(database, from: at) { names.append($0.name.array) }
-        }
-        for name in names {
-            encoder.dump(
-                WaitedKey(database: database, name: name), visit, isFinal: request.scope != .stream, to: &output)
-        }
-        return cursor
     }
 
     private func send(_ file: SpoolFile) throws(ReplicaFailure) {
@@ -187,7 +164,7 @@ public final class ReplicaServer {
             if offset == file.count { chunk.append(littleEndian: checksum) }
             try link.send(chunk.view)
             chunk.removeAll()
-            if request.scope == .stream { try strongKeys?.check() }
+            if request.scope == .stream { try keys?.strong.check() }
         }
         isPreparingDump = false
         link.client.noteInput()
@@ -196,22 +173,26 @@ public final class ReplicaServer {
     // MARK: Changes
 
     private func sendChanges() throws(ReplicaFailure) -> Bool {
-        encoder.noteDueKeys(at: SystemClock.wallMilliseconds)
-        guard feed.report.pendingKeys > 0 || strongKeys?.hasChanges == true else { return false }
-        for partition in 0..<Slots.partitionCount {
-            for key in feed.changedKeys(in: partition) {
-                client.visit(partition) { visit in
-                    // Read under the lock, so that it is no earlier than the expiry that was announced.
-                    client.setClock(SystemClock.wallMilliseconds)
-                    encoder.send(key, visit)
-                }
-                try flushIfFull()
-            }
-        }
-        try strongKeys?.forEachChanged(encoder.send)
+        var hasSent = false
+        try keys?.forEachChanged(
+            { fed in
+                hasSent = true
+                if fed.key.database < Limits.databasesMax { encoder.send(fed) } else { sendRecords(in: fed) }
+            }, pause: flushIfFull)
+        guard hasSent else { return false }
         try flush()
         host.announceWrites()
         return true
+    }
+
+    private func sendRecords(in fed: FedKey) {
+        for record in SystemRecord.stored(in: fed.key) where record.row.exports.contains(.redis) {
+            let entries = record.entries(in: fed.handle.visible)
+            encoder.commands.append("MULTI")
+            (record.removals(from: nil, keeping: entries) + entries.map(\.creation)).forEach(
+                encoder.commands.append(words:))
+            encoder.commands.append("EXEC")
+        }
     }
 
     private func flushIfFull() throws(ReplicaFailure) {

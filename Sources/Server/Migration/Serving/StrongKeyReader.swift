@@ -1,7 +1,8 @@
 /// Reads the keys of strong keyspaces for a Redis replica.
 ///
-/// This node may have no copy of a keyspace, and an owner's copy has uncommitted writes. So the reader gets a `KeyFeed`
-/// from each owner. It is also a client of its own node, which learns from CLIENT TRACKING when a feed has something new.
+/// This node may have no copy of a keyspace, and an owner's copy has uncommitted writes. So the reader gets the batches of a
+/// `KeyCopier` from each owner. It is also a client of its own node, which learns from CLIENT TRACKING when a feed
+/// has something new.
 import A2Base
 import A2Commands
 import A2Keyspace
@@ -17,6 +18,7 @@ final class StrongKeyReader {
         let mirror: KeyspaceMirror
         var request = FeedRequest(reader: Entropy.seed | 1)
         var hasChanges = true
+        var repeatedNames: [[UInt8]] = []
 
         init(_ keyspace: Keyspace, _ executor: RequestExecutor) {
             self.keyspace = keyspace
@@ -24,7 +26,7 @@ final class StrongKeyReader {
         }
     }
 
-    typealias Visitor = (KeyCopy, KeyHandle) -> Void
+    typealias Visitor = (FedKey) -> Void
 
     private let host: MigrationHost
     private let map: KeyspaceMap
@@ -65,6 +67,12 @@ final class StrongKeyReader {
     }
 
     var hasChanges: Bool { feeds.contains(where: \.hasChanges) }
+
+    /// Shows the key again with the changes. Returns false unless it is strong.
+    func repeatLater(_ key: WaitedKey) -> Bool {
+        let keyspace = key.name.withView { map.keyspace(of: $0, database: key.database) }
+        return feeds.first { $0.keyspace === keyspace }?.repeatedNames.append(key.name) != nil
+    }
 
     /// Makes `forEachChanged` ask every keyspace.
     func expectChanges() { for feed in feeds { feed.hasChanges = true } }
@@ -126,6 +134,7 @@ final class StrongKeyReader {
         let batch = try ask(feed.request, of: feed)
         feed.request.sequence += 1
         feed.request.missing = feed.mirror.apply(batch, unixMilliseconds: SystemClock.wallMilliseconds, show: visit)
+        feed.request.missing += exchange(&feed.repeatedNames, with: [])
         return batch.isDrained
     }
 

@@ -2,6 +2,7 @@
 /// forwards, and the switch lets them adopt their keys.
 import A2Base
 import A2Commands
+import A2Consensus
 import A2NodeState
 import A2OS
 import A2Strong
@@ -96,5 +97,28 @@ final class MigrationKeyspaces {
                 "keyspace \(definition.name) has not returned after the cancelled move, so the keys of "
                     + "\(definition.declaration) are not strong: check A2.KEYSPACE LIST, and use A2.KEYSPACE ADOPT")
         }
+    }
+}
+
+/// What a migration demands of a keyspace's conversion on this node.
+public enum ConversionTerms: Equatable {
+    case none, refused
+    /// The conversion reports when it has copied its keys, and freezes only when it may.
+    case partOfSwitch(mayFreeze: Bool)
+}
+
+extension MigrationHost {
+    public func migrationTerms(for definition: KeyspaceDefinition) -> ConversionTerms {
+        guard let order = node.cluster.source.report.order,
+            let phase = node.cluster.source.phase(of: definition.database)
+        else { return .none }
+        // The freeze needs every member, so the coordinator's node can delay it until the source's last write is there.
+        guard order.node == node.id else { return .partOfSwitch(mayFreeze: true) }
+        return phase == .forwarding || phase == .returning ? .refused : .partOfSwitch(mayFreeze: phase == .closed)
+    }
+
+    public func noteCopied(_ id: KeyspaceID) {
+        guard let order = node.cluster.source.report.order else { return }
+        node.cluster.source.update(order) { $0.progress.copiedKeyspaces.insert(id) }
     }
 }

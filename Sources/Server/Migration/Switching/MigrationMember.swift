@@ -9,6 +9,7 @@ import A2OS
 import A2PeerWire
 import A2RESP
 import A2RESPClient
+import A2Strong
 
 final class MigrationMember {
     private let host: MigrationHost
@@ -22,8 +23,8 @@ final class MigrationMember {
     private var nextSubscriptionMilliseconds: Int64 = 0
     private var pingMilliseconds: Int64 = 0
     private var stored = MigrationVote()
-    /// The next vote, which waits until the log is on the disk up to this position.
-    private var pledge: (vote: MigrationVote, position: UInt64)?
+    /// For the next vote.
+    private var pledge: (step: UInt64, pledge: Pledge)?
 
     private static let retryMilliseconds = 200
     private static let lookupMilliseconds: Int64 = 1000
@@ -153,19 +154,20 @@ final class MigrationMember {
     private func vote(on migration: MigrationState, _ progress: MigrationProgress) {
         var vote = stored
         vote.linkError = progress.linkError
-        if stored.step != migration.step, pledge?.vote.step != migration.step, isReady(for: migration, progress) {
-            // The log reports positions of its own writes only, so one has to follow the frames of the peers.
-            var next = vote
-            next.step = migration.step
-            next.versions = migration.phase == .drained ? client.versions(of: node.cluster.holdings.view.own.held) : []
-            store(vote)
-            pledge = (next, node.backlog.end)
-            if !faults.contains(.votesBeforeSync) { host.keyspaces.requestSync() }
-        }
-        if let (next, position) = pledge, host.isDurable(position) || faults.contains(.votesBeforeSync) {
-            pledge = nil
-            vote = next
-            vote.members = node.memberNodes
+        if stored.step != migration.step {
+            var next =
+                pledge.flatMap { $0.step == migration.step ? $0.pledge : nil }
+                ?? Pledge(awaitsDisk: !faults.contains(.votesBeforeSync))
+            let isLast = migration.phase == .drained
+            let versions = host.advance(
+                &next, of: isLast ? node.cluster.holdings.view.own.held : PartitionSet(), client,
+                isPrepared: { isReady(for: migration, progress) }, writeRecord: { store(vote) })
+            pledge = (migration.step, next)
+            if let versions {
+                vote.step = migration.step
+                vote.versions = isLast ? versions : []
+                vote.members = node.memberNodes
+            }
         }
         if vote != stored { store(vote) }
     }

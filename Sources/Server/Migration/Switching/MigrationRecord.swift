@@ -63,6 +63,7 @@ struct MigrationRecord {
     /// Returns once the phase would survive a crash.
     func enter(_ phase: MigrationState.Phase, barrier: [VersionVector] = []) throws {
         try edit { migration, _ in
+            assert(migration?.phase.mayPrecede(phase) != false, "a migration skips a phase")
             migration?.phase = phase
             migration?.step = Entropy.seed | 1
             migration?.barrier = barrier
@@ -100,5 +101,19 @@ struct MigrationRecord {
 
     func awaitVotes(milliseconds: Int64 = pauseMillisecondsMax) throws {
         try wait(milliseconds: milliseconds) { try votes().obstacle }
+    }
+}
+
+extension MigrationState.Phase {
+    /// A decision follows the last vote of its direction, and is never undone.
+    fileprivate func mayPrecede(_ next: Self) -> Bool {
+        switch (self, next) {
+        case (.forwarding, .preparing), (.preparing, .freezing), (.freezing, .closed), (.closed, .switched): true
+        case (.preparing, .forwarding), (.freezing, .forwarding), (.closed, .forwarding): true
+        case (.returning, .draining), (.draining, .drained), (.drained, .returned), (.returned, .forwarding): true
+        case (.returning, .returning), (.draining, .returning), (.drained, .returning): true
+        case (.returning, .returned): MigrationFaults.injected.contains(.skipsLastWrites)
+        default: false
+        }
     }
 }

@@ -3,6 +3,7 @@
 /// It sends `KeyEncoder`'s commands as an ordinary client. Unlike replication, that works for single databases, for a
 /// Redis Cluster, and under a Sentinel, which would promote another server if the primary became a replica.
 import A2Base
+import A2CRDT
 import A2Commands
 import A2Execution
 import A2Keyspace
@@ -20,12 +21,11 @@ final class ReturnCopier {
     private let client: DirectClient<HostLocking>
     private let feed: ChangeFeed
     private let encoder: KeyEncoder
-    private let strongKeys: StrongKeyReader
+    private let keys: NodeFeed
     /// Each primary's count of evicted keys, since it was emptied.
     private var evictionCounts: [Int64?] = []
-    /// Nil while the source has its own.
-    private var sentLibraries: [[UInt8]]?
-    private var sentIndexCommands: [[[UInt8]]] = []
+    /// A kind is missing while the source has its own.
+    private var sentRecords: [SystemRecord: [SystemRecord.Entry]] = [:]
     private var unflushedBytes = 0
     private var keyCount = 0
 
@@ -41,11 +41,11 @@ final class ReturnCopier {
         shards = source.shards
         connections = source.primaries.map(\.connection)
         client = host.client(replaysPrimary: false)
-        feed = ChangeFeed { databases.contains($0.database) }
-        encoder = KeyEncoder(host.node, feed)
+        feed = ChangeFeed { databases.contains($0.database) || $0.database == QuotaLedger.database }
+        encoder = KeyEncoder(host.node)
         encoder.commands.databases = map
         encoder.expiryMarginMilliseconds = Self.expiryMarginMilliseconds
-        strongKeys = try StrongKeyReader(host, tracksChanges: false, databases: map)
+        keys = try NodeFeed(host, changes: feed, databases: map, tracksChanges: false)
         host.node.listeners.replicas.add(feed)
     }
 
@@ -63,90 +63,61 @@ final class ReturnCopier {
         }
         queue(for: connections[...])
         try flush()
-        try defineIndexes()
+        try copyRecords()
         evictionCounts = try readEvictionCounts()
-        for partition in 0..<Slots.partitionCount {
-            for database in databases { try copy(database, of: partition) }
-            try progress(keyCount)
-        }
-        try strongKeys.forEachKey(send) { () throws(ReplicaFailure) in
+        try keys.forEachKey(send) { () throws(ReplicaFailure) in
+            guard unflushedBytes >= Self.chunkBytes else { return }
             try ReplicaFailure.wrapping {
                 try flush()
                 try progress(keyCount)
             }
         }
+        try progress(keyCount)
     }
 
-    /// Brings the source's search indexes up to date; the flush has dropped its own. A refusal only warns, because the
-    /// source may lack search.
-    private func defineIndexes() throws {
-        let commands = host.node.indexes.contents.commands
-        guard commands != sentIndexCommands, databases.contains(DerivedIndex.database) else { return }
-        var removals: [[[UInt8]]] = []
-        for command in sentIndexCommands.reversed() where !commands.contains(command) {
-            let verb = command[0].elementsEqual("FT.CREATE".utf8) ? "FT.DROPINDEX" : "FT.ALIASDEL"
-            removals.append([Array(verb.utf8), command[1]])
+    /// Brings the source's libraries, search indexes and aliases up to date. The flush has dropped its own indexes.
+    private func copyRecords() throws {
+        let records = SystemRecord.carried(by: .wayBack).filter {
+            $0.row.moduleDatabase.map(databases.contains) ?? true
         }
-        sentIndexCommands = commands
-        encoder.commands.select(DerivedIndex.database)
+        let present = client.visit(SystemRecord.partition) { visit in records.map { ($0, $0.entries(in: visit)) } }
+        guard present.contains(where: { sentRecords[$0] != $1 }) else { return }
+        if let database = records.compactMap(\.row.moduleDatabase).first { encoder.commands.select(database) }
         queue(for: connections[...])
         try flush()
-        for connection in connections {
-            for command in removals { _ = try connection.call(command, timeoutMilliseconds: Self.replyMilliseconds) }
+        for (record, entries) in present.reversed() where sentRecords[record] != entries {
+            // With single databases, the source's other applications have libraries there too.
+            guard encoder.commands.databases.isWhole || record.row.moduleDatabase != nil else { continue }
+            // A server without functions or search refuses these.
+            for command in record.removals(from: sentRecords[record], keeping: entries) { _ = try errors(of: command) }
         }
-        for connection in connections {
-            for command in commands {
-                let reply = try connection.call(command, timeoutMilliseconds: Self.replyMilliseconds)
-                // The shards of a Redis Cluster may pass a definition on to each other.
-                guard let reason = reply.errorText, !reason.hasSuffix("already exists") else { continue }
-                host.warn("\(connection.endpoint) refuses a search index, so define it there by hand: \(reason)")
+        for (record, entries) in present {
+            // The shards of a Redis Cluster may pass a definition on to each other.
+            for error in try entries.map(record.overwriting).flatMap(errors) where !error.hasSuffix("already exists") {
+                guard record.row.moduleDatabase != nil else { throw FollowFailure.stop(error) }
+                host.warn("define a search index by hand, because \(error)")
             }
+            sentRecords[record] = entries
         }
     }
 
-    private func copy(_ database: Int, of partition: Int) throws {
-        var cursor: UInt64? = 0
-        while let start = cursor {
-            var keys: [WaitedKey] = []
-            cursor = client.visit(partition) { visit in
-                visit.visitKeys(database, from: start) {
-                    keys.append(WaitedKey(database: database, name: $0.name.array))
-                }
-            }
-            for key in keys {
-                feed.note(key)
-                try send(key)
-            }
+    private func errors(of command: [[UInt8]]) throws -> [String] {
+        try connections.compactMap { connection in
+            let error = try connection.call(command, timeoutMilliseconds: Self.replyMilliseconds).errorText
+            return error.map { "\(connection.endpoint) refuses a definition: \($0)" }
         }
     }
 
     /// Returns when the source has every write that this node had applied, or a keyspace had confirmed, at the call.
     func copyChanges() throws {
-        try defineIndexes()
-        encoder.noteDueKeys(at: SystemClock.wallMilliseconds)
-        for partition in 0..<Slots.partitionCount {
-            for key in feed.changedKeys(in: partition) { try send(key) }
-        }
-        let libraries = client.visit(StoredCode.partition, encoder.libraries)
-        // With single databases, the source's other applications have libraries there too.
-        if encoder.commands.databases.isWhole, sentLibraries != libraries {
-            try flush()
-            // A server without functions refuses this.
-            for connection in connections {
-                _ = try connection.call("FUNCTION", "FLUSH", timeoutMilliseconds: Self.replyMilliseconds)
-            }
-            sentLibraries = []
-        }
-        for text in libraries where sentLibraries?.contains(text) != true {
-            encoder.commands.append("FUNCTION", Array("LOAD".utf8), Array("REPLACE".utf8), text)
-        }
-        sentLibraries = libraries
-        queue(for: connections[...])
-        strongKeys.expectChanges()
+        try copyRecords()
+        keys.strong.expectChanges()
         repeat {
-            try strongKeys.forEachChanged(send)
+            try keys.forEachChanged(send) { () throws(ReplicaFailure) in
+                if unflushedBytes >= Self.chunkBytes { try ReplicaFailure.wrapping { try flush() } }
+            }
             try flush()
-        } while strongKeys.hasChanges
+        } while keys.strong.hasChanges
     }
 
     private func readEvictionCounts() throws -> [Int64?] {
@@ -164,23 +135,9 @@ final class ReturnCopier {
         }
     }
 
-    private func send(_ key: WaitedKey) throws {
-        client.visit(key.partition) { visit in
-            // Read under the lock, so that it is no earlier than an expiry that was announced.
-            client.setClock(SystemClock.wallMilliseconds)
-            encoder.send(key, visit)
-        }
-        queue(forKey: key.name)
-        if unflushedBytes >= Self.chunkBytes { try flush() }
-    }
-
-    private func send(_ copy: KeyCopy, strongKey handle: KeyHandle) {
-        encoder.send(copy, strongKey: handle)
-        queue(forKey: copy.key.name)
-    }
-
-    private func queue(forKey name: [UInt8]) {
-        let slot = name.withView(Slots.slot)
+    private func send(_ fed: FedKey) {
+        encoder.send(fed)
+        let slot = Slots.slot(of: fed.handle.name)
         let shard = shards.firstIndex { $0.slots.contains { $0 ~= slot } } ?? 0
         keyCount += 1
         queue(for: connections[shard...shard])
@@ -200,6 +157,6 @@ final class ReturnCopier {
             throw FollowFailure.stop("\(connection.endpoint) refuses a part of the data: \(error)")
         }
         if let reason = feed.breakReason { throw FollowFailure.stop("the copy is incomplete, because \(reason)") }
-        try strongKeys.check()
+        try keys.strong.check()
     }
 }

@@ -16,8 +16,8 @@ extension LoopRouting {
 
     /// Nil unless the loop has yet to adopt a change.
     var changedKeyspaces: KeyspaceDirectory.Contents? {
-        let directory = node.cluster.keyspaces
-        return directory.generation == counters.keyspaceGeneration.load(ordering: .relaxed) ? nil : directory.contents
+        let isAdopted = node.cluster.keyspaces.generation == counters.keyspaceGeneration.load(ordering: .relaxed)
+        return isAdopted ? nil : node.cluster.keyspaces.contents
     }
 
     /// A client that is blocked on CRDT keys under a new prefix would wait forever, or move an element there.

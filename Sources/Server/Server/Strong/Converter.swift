@@ -28,7 +28,7 @@ final class Converter {
     private var copiers: [UInt8] = []
     private var swept = PartitionSet()
     /// The CRDT keys of the partitions that this node copies in an adoption.
-    private var source: KeyFeed?
+    private var source: KeyCopier?
     /// Notices a flush, which would remove only one of a key's two copies.
     private let flushes = ChangeFeed { _ in false }
 
@@ -56,14 +56,13 @@ final class Converter {
     private var entry: KeyspaceCatalog.Entry? {
         node.cluster.keyspaces.contents.catalog[id].flatMap { $0.isOpen ? $0 : nil }
     }
-    private var movePhase: MigrationState.Phase? { node.cluster.source.phase(of: definition.database) }
     private var mayWrite: Bool { node.shutGate == nil && host.mayWrite(SystemClock.wallMilliseconds) }
 
     private func run() {
         node.listeners.replicas.add(flushes)
         let learned = takePart()
         node.listeners.replicas.remove(flushes)
-        if let changes = source.take()?.changes { node.listeners.replicas.remove(changes) }
+        if let changes = source.take()?.feed.changes { node.listeners.replicas.remove(changes) }
         node.cluster.keyspaces.obstacles.withLock { $0[id] = nil }
         guard var outcome = learned else { return }
         node.cluster.keyspaces.setStance(outcome.isReturned ? .returned : nil, on: id)
@@ -143,9 +142,7 @@ final class Converter {
             fail("partitions are moving; try again when A2.PLACEMENT shows no moves")
         }
         if let reason = flushes.breakReason { fail(reason) }
-        if movePhase == .forwarding || movePhase == .returning, node.cluster.source.report.order?.node == node.id {
-            fail("the database is moving from or to a Redis server")
-        }
+        if host.migrationTerms(for: definition) == .refused { fail("the database is moving from or to a Redis server") }
         if node.isLoading || node.shutGate != nil { fail("writes are refused") }
         if node.memory.isFullForStrongKeys { fail("maxmemory leaves no room for a second copy of the keys") }
         if let commands = node.cluster.keyspaces.obstacles.withLock({ $0[id] }) {
@@ -157,31 +154,30 @@ final class Converter {
 
     private func adopt(_ answer: OwnerAnswer) {
         let copied = state.partitions(copiedBy: node.id)
-        let keys = source ?? KeyFeed(definition, partitions: copied, isOfKeyspace: false)
-        if exchange(&source, with: keys) == nil { node.listeners.replicas.add(keys.changes) }
+        let keys = source ?? KeyCopier(definition, partitions: copied, isOfKeyspace: false)
+        if exchange(&source, with: keys) == nil { node.listeners.replicas.add(keys.feed.changes) }
         keys.copyAgain(answer.missing)
         if !answer.missing.isEmpty { report.stage = min(report.stage, .frozen) }
         if state.phase == .frozen, report.stage < .frozen {
             // From now on the commands go to the owner, who holds them.
             node.cluster.keyspaces.setStance(nil, on: id)
             let generation = node.cluster.keyspaces.generation
-            guard waitBriefly(until: { host.keyspaces.followedGeneration() >= generation }) else { return }
-            reportFrozen()
+            reportFrozen { host.keyspaces.followedGeneration() >= generation }
         }
         // Each batch takes a round trip, during which the barrier could not be seen.
         guard state.phase == .copying || report.stage == .frozen && hasPassed(answer.barrier, in: copied) else {
             return
         }
         probe("an adoption copies keys")
-        report.batch = keys.next(includesChanges: true, nowMilliseconds: SystemClock.wallMilliseconds, visit: visit)
+        report.batch = keys.next(
+            includesChanges: true, nowMilliseconds: SystemClock.wallMilliseconds, source: client.visitNow)
         fail(report.batch.failure)
         guard report.batch.isDrained else { return }
         if report.stage == .frozen {
             report.stage = .done
-        } else if let order = node.cluster.source.report.order, let phase = movePhase {
-            node.cluster.source.update(order) { $0.progress.copiedKeyspaces.insert(id) }
-            // The freeze needs every member, so one can delay it until the source's last write is here.
-            if order.node != node.id || phase == .closed { report.stage = .caughtUp }
+        } else if case .partOfSwitch(let mayFreeze) = host.migrationTerms(for: definition) {
+            host.noteCopied(id)
+            if mayFreeze { report.stage = .caughtUp }
         } else if report.order.isForced
             || SystemClock.monotonicMilliseconds - startMilliseconds >= Self.trialMilliseconds
         {
@@ -193,7 +189,9 @@ final class Converter {
     private func release(_ answer: OwnerAnswer, wasFrozen: Bool) {
         let copied = state.partitions(copiedBy: node.id)
         if report.stage >= .frozen {
-            if report.stage == .frozen, hasPassed(answer.barrier, in: report.held), sync() { report.stage = .done }
+            if report.stage == .frozen, hasPassed(answer.barrier, in: report.held), pledge() != nil {
+                report.stage = .done
+            }
         } else if copied.isEmpty {
             if faults.contains(.cleansUpDuringRelease), state.phase == .frozen { _ = sweep(report.held) }
             if state.phase == .frozen { reportFrozen() } else { report.stage = .caughtUp }
@@ -232,7 +230,7 @@ final class Converter {
         node.backlog.log?.reserve(latest)
         var missing: [[UInt8]] = []
         for copy in batch.copies {
-            visit(copy.key.name.withView(Slots.partition(of:))) { target in
+            client.visitNow(copy.key.name.withView(Slots.partition(of:))) { target in
                 if !target.partition.pointee.phase.takesClients
                     || !batch.write(copy, database: definition.database, in: target)
                 {
@@ -244,21 +242,12 @@ final class Converter {
         return missing
     }
 
-    private func reportFrozen() {
+    private func reportFrozen(once areClientsHeld: () -> Bool = { true }) {
+        guard let last = pledge(once: areClientsHeld) else { return }
         probe("a conversion has frozen a member")
-        let last = versions
-        guard sync() else { return }
         report.versions = last
         report.stage = .frozen
         report.feed = nil
-    }
-
-    private func visit(_ partition: Int, _ body: (PartitionVisit) -> Void) {
-        client.visit(partition) { visit in
-            // Read under the lock, so that it is no earlier than an expiry that was announced.
-            client.setClock(SystemClock.wallMilliseconds)
-            body(visit)
-        }
     }
 
     private var versions: [VersionVector] { client.versions(of: report.held) }
@@ -269,15 +258,17 @@ final class Converter {
             || client.hasPassed(barrier, in: partitions)
     }
 
-    /// Puts all that this node has applied on its disk.
-    private func sync() -> Bool {
-        guard node.backlog.log != nil, !faults.contains(.reportsBeforeSync) else { return true }
-        // The log reports positions of its own writes only, so one has to follow the frames of the peers.
-        guard mayWrite else { return false }
-        set(.heard, to: [report.stage.rawValue])
-        let position = node.backlog.end
-        host.keyspaces.requestSync()
-        return waitBriefly { node.isOnDisk(position) }
+    /// Puts all that this node has applied on its disk, and returns its versions. Nil if that takes too long.
+    private func pledge(once isPrepared: () -> Bool = { true }) -> [VersionVector]? {
+        var pledge = Pledge(awaitsDisk: !faults.contains(.reportsBeforeSync))
+        var versions: [VersionVector]?
+        _ = waitBriefly {
+            versions = host.advance(
+                &pledge, of: report.held, client, isPrepared: { isPrepared() && mayWrite },
+                writeRecord: { set(.heard, to: [report.stage.rawValue]) })
+            return versions != nil
+        }
+        return versions
     }
 
     /// Gives up before the owner would take this member for silent.
@@ -305,7 +296,7 @@ final class Converter {
     }
 
     private func set(_ field: KeyspaceCatalog.Field, to value: [UInt8]) {
-        visit(StoredUsers.partition) { visit in
+        client.visitNow(StoredUsers.partition) { visit in
             client.openDraft()
             visit.setCatalogField(field.name(of: id, node: node.id), to: value)
         }
@@ -327,7 +318,7 @@ final class Converter {
             // After a later order, the keys under the prefix may be the new copies.
             guard awaitWritable(), entry?.order?.attempt == report.order.attempt else { return false }
             var names: [[UInt8]] = []
-            visit(partition) { visit in
+            client.visitNow(partition) { visit in
                 guard visit.partition.pointee.phase.takesClients else {
                     position = nil
                     return

@@ -177,7 +177,7 @@ struct ViewDigest: ClusterView {
         var table = ViewTable(columns)
         for key in keys {
             let outliers = key.outliers.map(reading.label).joined(separator: ", ")
-            let record = SystemRecord.label(database: key.database, key: key.key, quoting: ViewText.key)
+            let record = SystemKeyName.label(database: key.database, key: key.key, quoting: ViewText.key)
             let name = record.map { "(\($0))" } ?? ViewText.key(key.key)
             var cells = [
                 ViewCell(name), ViewCell(key.agreement.word, key.agreement.tone), ViewCell(outliers),

@@ -44,7 +44,7 @@ struct RestoreTarget {
         do {
             let present = try target.present.keyspaces()
             for keyspace in keyspaces where !present.contains(where: { $0.definition.covers(keyspace.definition) }) {
-                _ = try connection.ask(Self.creation(of: keyspace.definition), timeoutMilliseconds: 120_000)
+                _ = try connection.ask(keyspace.definition.entry.creation, timeoutMilliseconds: 120_000)
             }
             let writer = try NodeWriter(connection, keepsExisting: false)
             _ = try RestoreVerb.send(
@@ -54,10 +54,8 @@ struct RestoreTarget {
             }
             // Last, so that no application logs in to a part of its data.
             let own = try [User.standardName, connection.ask("ACL", "WHOAMI").bytes]
-            for user in try Self.users(in: snapshot) where !own.contains(user.name) {
-                let words = ["ACL", "SETUSER"].map { Array($0.utf8) } + [user.name, Array("reset".utf8)]
-                _ = try connection.ask(words + user.rules.text.words)
-            }
+            let users = try snapshot.state(SystemRecord.partition).readingRecords { SystemRecord.users.entries(in: $0) }
+            for user in users where !own.contains(user.name) { _ = try connection.ask(user.creation) }
             _ = try target.confirmations()
             // After the users, because a cache may be of use without some keys.
             if let name = try evictions.evictingMembers().first {
@@ -67,28 +65,5 @@ struct RestoreTarget {
             throw ToolFailure.refused(
                 "the restore is incomplete: \(error). Fix the cause, and run it again with --force")
         }
-    }
-
-    private static func creation(of definition: KeyspaceDefinition) -> [[UInt8]] {
-        var words = ["A2.KEYSPACE", "CREATE", definition.name, "DB", "\(definition.database)"]
-        if definition.scope != .automatic { words += ["COMMIT", definition.scope == .local ? "LOCAL" : "GLOBAL"] }
-        return words.map { Array($0.utf8) }
-            + (definition.prefix.isEmpty ? [] : [Array("PREFIX".utf8), definition.prefix])
-    }
-
-    private static func users(in snapshot: BinarySnapshot) throws -> [User] {
-        var facts: [[UInt8]: Set<UserFact>] = [:]
-        var losses = Losses()
-        try snapshot.state(StoredUsers.partition).withView { state in
-            try VisibleKeys.forEachCell(in: state, partition: StoredUsers.partition, at: .min, &losses) { cell in
-                guard cell.place.database == StoredUsers.database, cell.place.key == StoredUsers.key,
-                    let (name, fact) = UserFact.parse(member: cell.place.element.array)
-                else { return }
-                facts[name, default: []].insert(fact)
-            }
-        }
-        let directory = UserDirectory(.shared)
-        _ = directory.adopt(facts)
-        return directory.all
     }
 }

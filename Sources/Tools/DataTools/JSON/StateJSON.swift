@@ -236,7 +236,7 @@ extension ScoreMark {
 }
 
 extension DatabaseKey {
-    fileprivate var recordLabel: String? { SystemRecord.label(database: database, key: key, quoting: DiffVerb.quoted) }
+    fileprivate var recordLabel: String? { SystemKeyName.label(database: database, key: key, quoting: DiffVerb.quoted) }
 
     /// The database and name of a client's key, or the label of a system record in parentheses.
     public var shownName: String {

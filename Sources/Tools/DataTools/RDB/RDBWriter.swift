@@ -44,7 +44,10 @@ final class RDBWriter {
 
     /// `parts`: members, or alternating fields and values.
     func collection(_ key: VisibleKey, _ type: ValueType, _ parts: [[UInt8]]) throws(ToolFailure) {
-        if key.isOfSystem { return try libraries(key.name == StoredCode.libraries.key ? key.storedTexts : []) }
+        if key.isOfSystem {
+            let entries = key.records(carriedBy: .redis).flatMap { $0.entries(in: key.value) }
+            return try libraries(entries.compactMap(\.creation.last))
+        }
         if type == .quota, let left = parts.last {
             // Redis has no quotas, so export the remaining amount.
             return try left.withView { (left) throws(ToolFailure) in

@@ -2,6 +2,7 @@
 /// memory at a time. `ValueDiff` takes over if one side is Redis.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Consensus
 import A2JSON
 import A2Keyspace
@@ -208,30 +209,30 @@ struct SnapshotComparison {
             }
         } catch { throw .state(error, partition: partition) }
         guard !comparesMeta else { return found }
-        // Node keys and settings differ after a correct restore.
-        for key in found.keys.filter({ $0.database == StoredUsers.database && $0.key == ClusterRecords.key.array }) {
-            found[key] = nil
-        }
-        summarizeCatalog(in: &found)
+        summarizeRecords(in: &found)
         summarizeLedgers(in: &found)
         summarizeDocuments(in: &found)
         summarizeStreams(in: &found)
         return found
     }
 
-    /// Replaces the catalog by one cell for each open keyspace. Its ids and votes differ after a correct restore.
-    private func summarizeCatalog(in cells: inout [DatabaseKey: KeyedState]) {
-        var catalog = KeyspaceCatalog()
-        var place = DatabaseKey(database: StoredUsers.database, key: KeyspaceCatalog.key.array)
-        place.type = .hash
-        for key in cells.keys.filter({ $0.database == place.database && $0.key == place.key }) {
+    /// Replaces the cells of the system records by their entries, because ids, votes and the incarnations of users differ
+    /// after a correct restore. So do the records that no export carries.
+    private func summarizeRecords(in cells: inout [DatabaseKey: KeyedState]) {
+        var stored: [WaitedKey: (type: ValueType, cells: [(name: [UInt8], value: [UInt8])])] = [:]
+        for key in cells.keys.filter({ $0.database >= Limits.databasesMax && $0.database != QuotaLedger.database }) {
+            let place = WaitedKey(database: key.database, name: key.key)
+            guard !SystemRecord.stored(in: place).isEmpty else { continue }
             let value = cells.removeValue(forKey: key)?.state.visible(at: now) ?? []
-            key.element.withView { field in value.withView { catalog.add(field: field, value: $0) } }
+            stored[place, default: (key.type, [])].cells.append((key.element, value))
         }
-        for definition in catalog.entries.filter(\.holdsKeys).compactMap(\.definition) {
-            place.element = Array(definition.name.utf8)
-            let text = "database \(definition.database), commit \(definition.scope), prefix "
-            cells[place] = KeyedState(summary: Array(text.utf8) + definition.prefix, deadline: nil)
+        for record in SystemRecord.allCases where !record.row.exports.isEmpty {
+            var place = DatabaseKey(database: record.row.key.database, key: record.row.key.name)
+            place.type = .hash
+            for entry in record.entries(in: stored[record.row.key].map { VisibleValue($0.type, cells: $0.cells) }) {
+                place.element = entry.name
+                cells[place] = KeyedState(summary: Array(entry.creation.joined(separator: " ".utf8)), deadline: nil)
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 /// has seen, including an accidental FLUSHALL.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2Migration
 import A2NodeState
@@ -32,29 +33,20 @@ final class NodeWriter {
     }
 
     func write(_ key: VisibleKey) throws(ToolFailure) {
-        if let indexes = key.storedIndexes { return try define(indexes) }
-        let commands = WriteCommands.of(
-            key, selecting: key.database == database ? nil : key.database, keepsExisting: keepsExisting)
-        if !key.isOfSystem { database = key.database }
-        try enqueue(commands)
+        try enqueue(WriteCommands.of(key, selected: &database, keepsExisting: keepsExisting))
     }
 
     /// An index or an alias that the node has already keeps its definition.
-    func define(_ indexes: IndexDirectory.Contents) throws(ToolFailure) {
-        try enqueue(selecting(DerivedIndex.database) + indexes.commands)
+    func create(_ entries: [SystemRecord.Entry], of record: SystemRecord) throws(ToolFailure) {
+        try enqueue(WriteCommands.selecting(record.row.moduleDatabase, &database) + entries.map(\.creation))
     }
 
     /// Adds to a counter's existing value, so two imports of one counter sum up.
     func add(_ name: ByteView, _ amount: Int64, database: Int, deadline: Int64?) throws(ToolFailure) {
-        var commands = selecting(database)
+        var commands = WriteCommands.selecting(database, &self.database)
         commands.append([Array("INCRBY".utf8), name.array, Array("\(amount)".utf8)])
         if let deadline { commands.append([Array("PEXPIREAT".utf8), name.array, Array("\(deadline)".utf8)]) }
         try enqueue(commands)
-    }
-
-    private func selecting(_ database: Int) -> [[[UInt8]]] {
-        defer { self.database = database }
-        return database == self.database ? [] : [[Array("SELECT".utf8), Array("\(database)".utf8)]]
     }
 
     private func enqueue(_ commands: [[[UInt8]]]) throws(ToolFailure) {

@@ -4,6 +4,7 @@
 /// observed, and passes it on to peers, so the only remedy is a directory with no old stamps.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Execution
 import A2Keyspace
 import A2Migration
@@ -62,12 +63,12 @@ struct RenewedSnapshot: SnapshotSource {
     }
 
     private func renew(_ state: ByteView, _ partition: Int) throws(ToolFailure) -> [UInt8] {
-        // With equal stamps, the hidden type might win.
-        let hidden = try VisibleKeys.hiddenValues(in: state, partition: partition, at: now)
+        let loaded = try LoadedState(state, partition: partition, at: now)
+        let omitted = SystemRecord.allCases.map(\.row).filter { !$0.exports.contains(.directory) }.map(\.key)
         func isShown(_ place: CellPlace) -> Bool {
-            // The result is a new cluster, which must not trust the nodes of the old one or follow its backup schedule.
-            if place.database == StoredUsers.database, place.key == ClusterRecords.key { return false }
-            return hidden.isEmpty || !hidden.contains(DatabaseKey(place).collection ?? DatabaseKey(place))
+            if omitted.contains(where: { $0.database == place.database && $0.name == place.key.array }) { return false }
+            // With equal stamps, a hidden type might win.
+            return (loaded.shownType(at: place) ?? place.type) == place.type
         }
         var horizons = try CollectionHorizons(in: state, partition: partition, at: now)
         var entries = ByteBuffer(capacity: state.count + 128)

@@ -190,7 +190,7 @@ public enum RestoreVerb {
         var losses = Losses()
         var keys = 0
         _ = try source.forEachSection { (partition, _, state) throws(ToolFailure) in
-            try VisibleKeys.forEach(in: state, partition: partition, at: now, &losses) { (key) throws(ToolFailure) in
+            try LoadedState(state, partition: partition, at: now, &losses).forEachKey { (key) throws(ToolFailure) in
                 guard glob.withView({ GlobPattern($0).matchesName(key.name) }) else { return }
                 if !key.isOfSystem { keys += 1 }
                 try writer?.write(key)

@@ -160,7 +160,7 @@ public enum ExportVerb {
         var losses = Losses()
         let progress = Progress(tool, "writing \(path)")
         _ = try source.forEachSection { (partition, _, state) throws(ToolFailure) in
-            try VisibleKeys.forEach(in: state, partition: partition, at: now, &losses) { (key) throws(ToolFailure) in
+            try LoadedState(state, partition: partition, at: now, &losses).forEachKey { (key) throws(ToolFailure) in
                 switch key.value {
                 case .string(let value):
                     try value.withView { (view) throws(ToolFailure) in

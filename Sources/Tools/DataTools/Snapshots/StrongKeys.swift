@@ -4,6 +4,7 @@
 /// sees them as ordinary keys. Only a restore into a data directory separates them again, by the catalog.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Consensus
 import A2Execution
 import A2Keyspace
@@ -26,11 +27,9 @@ struct OpenKeyspace: Equatable {
     static func all(in state: [UInt8], refusesConversion: Bool = false) throws(ToolFailure) -> [OpenKeyspace] {
         guard !state.isEmpty else { return [] }
         var catalog = KeyspaceCatalog()
-        var losses = Losses()
-        try state.withView { (state) throws(ToolFailure) in
-            try VisibleKeys.forEachCell(in: state, partition: catalogPartition, at: .min, &losses) { cell in
-                guard cell.place.database == StoredUsers.database, cell.place.key == KeyspaceCatalog.key else { return }
-                cell.value.withView { catalog.add(field: cell.place.element, value: $0) }
+        try state.readingRecords { visit in
+            visit.key(KeyspaceCatalog.key, database: StoredUsers.database).peekCollection()?.forEach { field in
+                field.withBytes { catalog.add(field: field.name, value: $0) }
             }
         }
         for entry in catalog.entries where refusesConversion && entry.isLive && entry.order != nil {

@@ -1,6 +1,7 @@
 /// `a2 snapshot diff` with Redis as one side. It keeps a fingerprint of each key of the first side in memory.
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2Migration
 import A2NodeState
@@ -44,11 +45,9 @@ public enum ComparedSide {
         case .dump(let file): try file.forEachKey(&report) { body($0.visible) }
         case .snapshot(let source):
             let rules = ImportRules(tool)
-            var losses = Losses()
             _ = try source.forEachSection { (partition, _, state) throws(ToolFailure) in
-                try VisibleKeys.forEach(in: state, partition: partition, at: rules.now, &losses) { key in
-                    let isLibraries = key.database == StoredCode.database && key.name == StoredCode.libraries.key
-                    if rules.wants(key.name), !key.isOfSystem || isLibraries { body(key) }
+                try LoadedState(state, partition: partition, at: rules.now).forEachKey { key in
+                    if rules.wants(key.name), !key.isOfSystem || !key.records(carriedBy: .redis).isEmpty { body(key) }
                 }
             }
         }

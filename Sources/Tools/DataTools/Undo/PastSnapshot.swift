@@ -105,6 +105,18 @@ final class PastSnapshot: SnapshotSource {
         return best
     }
 
+    /// The selected keys, as they were at the moment. `body` must not keep their names.
+    func forEachKey(in index: Int, _ body: (VisibleKey) throws(ToolFailure) -> Void) throws(ToolFailure) {
+        let time = moment.end.unixMilliseconds
+        if try holds(index) {
+            let node = try node(holding: index)
+            defer { extendLifetime(node) }
+            try PartitionReader(node.partitions[index], at: time).forEachKey(of: keys, body)
+        }
+        // Strong keys do not depend on the partitions that a node holds.
+        try strong.keys.state(of: index)?.loaded(partition: index, at: time).forEachKey(of: keys, body)
+    }
+
     func laterWrites(_ partition: Int) throws(ToolFailure) -> [LaterWrites] {
         try copies(of: partition).map { $0.later[partition] }
     }

@@ -109,7 +109,7 @@ struct UndoPlan {
         // Exporting a keyspace needs its quorum, which an undo of CRDT keys must not depend on.
         let state = try needsStrongKeys ? target.present.state(partition) : target.present.crdtState(partition)
         var keys: [UInt64: PresentKey] = [:]
-        try past.keys.forEach(in: state, partition: partition, at: now) {
+        try state.loaded(partition: partition, at: now).forEachKey(of: past.keys) {
             keys[hash($0)] = PresentKey(value: $0.value, deadline: $0.deadline, fieldDeadlines: $0.fieldDeadlines)
         }
         return (keys, state.withView { try? StateReader($0).head.context.versions } ?? VersionVector())
@@ -152,19 +152,6 @@ struct UndoPlan {
         }
         try writer.flush()
         if let error = writer.firstError { throw .refused(error) }
-    }
-}
-
-extension KeySelection {
-    func forEach(
-        in state: [UInt8], partition: Int, at time: Int64, _ body: (VisibleKey) throws(ToolFailure) -> Void
-    ) throws(ToolFailure) {
-        var losses = Losses()
-        try state.withView { (state) throws(ToolFailure) in
-            try VisibleKeys.forEach(in: state, partition: partition, at: time, &losses) { (key) throws(ToolFailure) in
-                if contains(key.name, database: key.database) { try body(key) }
-            }
-        }
     }
 }
 

@@ -3,6 +3,7 @@
 
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Execution
 import A2Keyspace
 import A2Migration
@@ -147,7 +148,7 @@ enum UndoVerb {
         if plan.writeCount > 0, let obstacle = try target.obstacle(to: plan, isForced: tool.has("force")) {
             throw refusal(obstacle)
         }
-        try restoreIndexes(of: past, target, &report)
+        try restoreRecords(of: past, target, &report)
         if tool.has("dry-run") {
             report.say("dry run: \(plan.writeCount) keys would be written")
         } else if plan.writeCount == 0 {
@@ -159,40 +160,35 @@ enum UndoVerb {
         return isComplete ? ExitStatus.success : ExitStatus.negative
     }
 
-    private static func indexes(in past: PastSnapshot) throws -> IndexDirectory.Contents {
-        var found = IndexDirectory.Contents()
-        var losses = Losses()
-        let time = past.moment.end.unixMilliseconds
-        try past.state(StoredUsers.partition).withView { state in
-            try VisibleKeys.forEach(in: state, partition: StoredUsers.partition, at: time, &losses) { key in
-                found = key.storedIndexes ?? found
-            }
-        }
-        return found
-    }
-
     /// A flush removes the search indexes with the keys. An undo of some keys leaves the indexes as they are.
-    private static func restoreIndexes(of past: PastSnapshot, _ target: UndoTarget, _ report: inout UndoReport) throws {
-        guard past.keys.pattern == Array("*".utf8), past.keys.databases.contains(DerivedIndex.database) else { return }
-        var lost = try indexes(in: past)
-        if lost.indexes.isEmpty, past.moment.databases != nil, past.archive.isSpread {
-            // Every home removes the definitions, possibly before the flush has reached their partition.
-            let start = past.moment.withoutFrames
-            let keys = KeySelection(pattern: IndexDirectory.key.array)
-            let earlier = try PastSnapshot(past.history, keyspaces: [], moment: start, keys: keys, tool: report.tool)
-            lost = try indexes(in: earlier)
+    private static func restoreRecords(of past: PastSnapshot, _ target: UndoTarget, _ report: inout UndoReport) throws {
+        let records = SystemRecord.carried(by: .undo).filter {
+            $0.row.moduleDatabase.map(past.keys.databases.contains) ?? true
         }
-        if lost.indexes.isEmpty { return }
-        let writer = try NodeWriter(target.connection, keepsExisting: true)
-        let present = try target.connection.ask("FT._LIST").elements?.compactMap(\.bytes) ?? []
-        lost.indexes.removeAll { present.contains($0.name) }
-        if lost.indexes.isEmpty { return }
-        report.missingIndexCount = lost.indexes.count
-        report.say("search indexes missing, to be restored: \(lost.indexes.count)")
-        if report.tool.has("dry-run") { return }
-        try writer.define(lost)
-        try writer.flush()
-        if let error = writer.firstError { throw ToolFailure.refused("a search index was not restored: \(error)") }
+        guard past.keys.pattern == Array("*".utf8), !records.isEmpty else { return }
+        func entries(in state: [UInt8]) throws -> [[SystemRecord.Entry]] {
+            try state.readingRecords { visit in records.map { $0.entries(in: visit) } }
+        }
+        var former = try entries(in: past.state(SystemRecord.partition))
+        if former.joined().isEmpty, past.moment.databases != nil, past.archive.isSpread {
+            // Every home removes the definitions, possibly before the flush has reached their partition.
+            let keys = KeySelection(pattern: records[0].row.key.name)
+            let earlier = try PastSnapshot(
+                past.history, keyspaces: [], moment: past.moment.withoutFrames, keys: keys, tool: report.tool)
+            former = try entries(in: earlier.state(SystemRecord.partition))
+        }
+        if former.joined().isEmpty { return }
+        let present = try entries(in: target.present.crdtState(SystemRecord.partition))
+        let writer = report.tool.has("dry-run") ? nil : try NodeWriter(target.connection, keepsExisting: true)
+        for (record, (former, present)) in zip(records, zip(former, present)) {
+            let missing = former.filter { entry in !present.contains { $0.name == entry.name } }
+            if missing.isEmpty { continue }
+            if record == .indexes { report.missingIndexCount = missing.count }
+            report.say("search \(record) missing, to be restored: \(missing.count)")
+            try writer?.create(missing, of: record)
+        }
+        try writer?.flush()
+        if let error = writer?.firstError { throw ToolFailure.refused("a search index was not restored: \(error)") }
     }
 
     private static func write(_ plan: UndoPlan, _ target: UndoTarget, _ report: inout UndoReport) throws {

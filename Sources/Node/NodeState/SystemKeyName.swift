@@ -2,7 +2,7 @@
 import A2Base
 import A2CRDT
 
-public enum SystemRecord {
+public enum SystemKeyName {
     /// Such as "users" or "libraries". Nil for a client's key.
     public static func label(database: Int, key: [UInt8], quoting quoted: ([UInt8]) -> String) -> String? {
         guard database >= Limits.databasesMax else { return nil }

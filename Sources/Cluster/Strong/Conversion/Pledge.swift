@@ -1,0 +1,40 @@
+/// A member's part in one step of a switch-over, for ADOPT, RELEASE, the switch from Redis and the way back alike.
+///
+/// A member first has its clients where the step wants them, and the writes of the step's barrier. Then it reads its
+/// versions and syncs. Only after that may it report them, so that no crash takes back what another node relies on.
+import A2Base
+import A2PeerWire
+
+public struct Pledge {
+    public enum Action: Equatable {
+        case wait
+        /// Read the versions, write a record, ask the log for a sync, and call `noteSync`.
+        case sync
+        case report([VersionVector])
+    }
+
+    private enum Stage {
+        case preparing
+        case syncing(position: UInt64, versions: [VersionVector])
+    }
+
+    private var stage = Stage.preparing
+    /// For a mutation test.
+    public let awaitsDisk: Bool
+
+    public init(awaitsDisk: Bool) { self.awaitsDisk = awaitsDisk }
+
+    /// `isPrepared` is not asked again once it has held.
+    public func next(isPrepared: () -> Bool, isDurable: (_ position: UInt64) -> Bool) -> Action {
+        switch stage {
+        case .preparing: isPrepared() ? .sync : .wait
+        case .syncing(let position, let versions): !awaitsDisk || isDurable(position) ? .report(versions) : .wait
+        }
+    }
+
+    /// `position` is the end of the backlog after the versions were read.
+    public mutating func noteSync(upTo position: UInt64, versions: [VersionVector]) {
+        if case .syncing = stage { preconditionFailure("a member syncs twice for one step") }
+        stage = .syncing(position: position, versions: versions)
+    }
+}

@@ -1,0 +1,190 @@
+/// The definitions that a cluster stores beside its keys: how each is listed and recreated, and which exports carry it.
+///
+/// All of them are in the partition that every node holds. Two servers have the same records if their entries are equal.
+import A2Base
+import A2CRDT
+import A2Consensus
+import A2Keyspace
+import A2NodeState
+
+/// In the order in which they are recreated.
+public enum SystemRecord: CaseIterable, Sendable {
+    case keyspaces, scripts, libraries, indexes, aliases, users, settings
+
+    public enum Export: Sendable {
+        /// An RDB file, and the stream of a Redis replica.
+        case redis
+        /// Commands for another server: the format resp, and a restore of a snapshot into a running cluster.
+        case commands
+        /// A restore of a backup into a running cluster.
+        case backup
+        /// A restore of a snapshot into the directory of a new cluster.
+        case directory
+        /// Only a flush removes records together with keys, so an undo brings back only these.
+        case undo
+        /// `a2 migrate --back`.
+        case wayBack
+    }
+
+    public struct Entry: Equatable, Sendable {
+        public let name: [UInt8]
+        /// The command that defines it, and fails or does nothing if the name is taken.
+        public let creation: [[UInt8]]
+
+        fileprivate init(_ name: [UInt8], _ command: String, _ arguments: [[UInt8]]) {
+            self.name = name
+            creation = command.commandWords + arguments
+        }
+    }
+
+    /// How a server's former entries give way to the present ones.
+    public enum Replacement: Sendable {
+        /// One command removes all. The creation takes REPLACE before its last argument.
+        case flush(String)
+        /// This command takes the name of one.
+        case removal(String)
+        /// The creation overwrites, or the name follows from the contents.
+        case none
+    }
+
+    public struct Row: Sendable {
+        public let key: WaitedKey
+        public let exports: Set<Export>
+        public let replacement: Replacement
+        /// Set if the commands need this database, and a server may lack them.
+        public var moduleDatabase: Int?
+        /// Gets the members or the fields of the key.
+        fileprivate let list: @Sendable ([(name: [UInt8], value: [UInt8])]) -> [Entry]
+    }
+
+    public var row: Row {
+        func system(_ name: ByteView) -> WaitedKey { WaitedKey(database: StoredUsers.database, name: name.array) }
+        func code(_ kind: StoredCode) -> WaitedKey { WaitedKey(database: StoredCode.database, name: kind.key.array) }
+        let ofIndexes: Set<Export> = [.commands, .backup, .directory, .undo, .wayBack]
+        return switch self {
+        case .keyspaces:
+            Row(
+                key: system(KeyspaceCatalog.key), exports: [.backup, .directory], replacement: .none,
+                list: Self.keyspaces)
+        case .scripts:
+            Row(key: code(.scripts), exports: [.commands, .backup, .directory], replacement: .none) {
+                $0.map { Entry($0.name, "SCRIPT LOAD", [$0.value]) }
+            }
+        case .libraries:
+            Row(
+                key: code(.libraries), exports: [.redis, .commands, .backup, .directory, .wayBack],
+                replacement: .flush("FUNCTION FLUSH")
+            ) { $0.map { Entry($0.name, "FUNCTION LOAD", [$0.value]) } }
+        case .indexes:
+            Row(
+                key: system(IndexDirectory.key), exports: ofIndexes, replacement: .removal("FT.DROPINDEX"),
+                moduleDatabase: DerivedIndex.database, list: Self.indexes)
+        case .aliases:
+            Row(
+                key: system(IndexDirectory.key), exports: ofIndexes, replacement: .removal("FT.ALIASDEL"),
+                moduleDatabase: DerivedIndex.database, list: Self.aliases)
+        case .users:
+            Row(key: system(StoredUsers.key), exports: [.backup, .directory], replacement: .none, list: Self.users)
+        case .settings:
+            // A new cluster must not trust the nodes of the old one, or follow its backup schedule.
+            Row(key: system(ClusterRecords.key), exports: [], replacement: .none) {
+                $0.map { Entry($0.name, "A2.RECORDS SET", [$0.name, $0.value]) }
+            }
+        }
+    }
+
+    public static var partition: Int { StoredUsers.partition }
+
+    public static func carried(by export: Export) -> [SystemRecord] {
+        allCases.filter { $0.row.exports.contains(export) }
+    }
+
+    public static func stored(in key: WaitedKey) -> [SystemRecord] { allCases.filter { $0.row.key == key } }
+
+    /// `value` is that of the row's key.
+    public func entries(in value: VisibleValue?) -> [Entry] {
+        guard case .collection(let type, let parts) = value else { return [] }
+        if type == .set { return row.list(parts.map { ($0, []) }) }
+        return row.list(stride(from: 1, to: parts.count, by: 2).map { (parts[$0 - 1], parts[$0]) })
+    }
+
+    /// The visit must be of `partition`.
+    public func entries(in visit: PartitionVisit) -> [Entry] {
+        let key = row.key
+        return entries(in: key.name.withView { visit.key($0, database: key.database).visible })
+    }
+
+    /// The command that defines an entry although its name may be taken, as far as the kind allows that.
+    public func overwriting(_ entry: Entry) -> [[UInt8]] {
+        guard case .flush = row.replacement else { return entry.creation }
+        return entry.creation.dropLast() + "REPLACE".commandWords + entry.creation.suffix(1)
+    }
+
+    /// The commands that remove what a server has, and should not keep. `former` is nil if that is unknown.
+    public func removals(from former: [Entry]?, keeping present: [Entry]) -> [[[UInt8]]] {
+        switch row.replacement {
+        case .flush(let command): [command.commandWords]
+        case .removal(let command):
+            (former ?? []).filter { !present.contains($0) }.map { command.commandWords + [$0.name] }
+        case .none: []
+        }
+    }
+
+    // MARK: Listing
+
+    private static func keyspaces(_ fields: [(name: [UInt8], value: [UInt8])]) -> [Entry] {
+        var catalog = KeyspaceCatalog()
+        for (name, value) in fields { name.withView { name in value.withView { catalog.add(field: name, value: $0) } } }
+        return catalog.entries.filter(\.holdsKeys).compactMap(\.definition).sorted { $0.name < $1.name }.map(\.entry)
+    }
+
+    private static func indexFields(_ fields: [(name: [UInt8], value: [UInt8])], of kind: IndexDirectory.FieldKind)
+        -> [(name: [UInt8], value: [UInt8])]
+    {
+        fields.filter { $0.name.first == kind.rawValue }.map { (Array($0.name.dropFirst()), $0.value) }
+    }
+
+    private static func indexes(_ fields: [(name: [UInt8], value: [UInt8])]) -> [Entry] {
+        indexFields(fields, of: .definition).map { name, definition in
+            let words = definition.withView { (view: ByteView) -> [[UInt8]] in
+                var reader = ByteReader(view)
+                return reader.words()
+            }
+            return Entry(name, "FT.CREATE", words)
+        }
+    }
+
+    /// An alias may outlive its index, if they were changed concurrently.
+    private static func aliases(_ fields: [(name: [UInt8], value: [UInt8])]) -> [Entry] {
+        let names = Set(indexFields(fields, of: .definition).map(\.name))
+        return indexFields(fields, of: .alias).filter { names.contains($0.value) }.map {
+            Entry($0.name, "FT.ALIASADD", [$0.name, $0.value])
+        }
+    }
+
+    private static func users(_ members: [(name: [UInt8], value: [UInt8])]) -> [Entry] {
+        var facts: [[UInt8]: Set<UserFact>] = [:]
+        for (name, fact) in members.compactMap({ UserFact.parse(member: $0.name) }) {
+            facts[name, default: []].insert(fact)
+        }
+        let directory = UserDirectory(.shared)
+        _ = directory.adopt(facts)
+        return directory.all.map {
+            Entry($0.name, "ACL SETUSER", [$0.name] + "reset".commandWords + $0.rules.text.words)
+        }
+    }
+}
+
+extension KeyspaceDefinition {
+    /// Ids and voters are not part of it, because they differ after a correct restore.
+    public var entry: SystemRecord.Entry {
+        var options = "DB \(database)".commandWords
+        if scope != .automatic { options += (scope == .local ? "COMMIT LOCAL" : "COMMIT GLOBAL").commandWords }
+        if !prefix.isEmpty { options += "PREFIX".commandWords + [prefix] }
+        return SystemRecord.Entry(Array(name.utf8), "A2.KEYSPACE CREATE", [Array(name.utf8)] + options)
+    }
+}
+
+extension String {
+    fileprivate var commandWords: [[UInt8]] { utf8.split(separator: 32).map(Array.init) }
+}

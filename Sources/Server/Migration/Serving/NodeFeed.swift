@@ -1,0 +1,68 @@
+/// All keys that a node's clients see, CRDT and strong alike, and then their changes.
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+
+final class NodeFeed {
+    typealias Pause = () throws(ReplicaFailure) -> Void
+
+    let strong: StrongKeyReader
+    private let node: Node
+    private let client: DirectClient<HostLocking>
+    private let crdt: KeyFeed
+
+    /// `changes` must get the node's writes already.
+    init(_ host: MigrationHost, changes: ChangeFeed, databases: DatabaseMap = .whole, tracksChanges: Bool)
+        throws(ReplicaFailure)
+    {
+        node = host.node
+        client = host.client(replaysPrimary: false)
+        crdt = KeyFeed(
+            changes, partitions: 0..<Slots.partitionCount, databases: databases.targets(below: node.clientDatabaseCount)
+        )
+        strong = try StrongKeyReader(host, tracksChanges: tracksChanges, databases: databases)
+    }
+
+    /// Shows each key once. No partition is locked during `pause`, which follows each key or batch.
+    func forEachKey(_ show: (FedKey) -> Void, pause: Pause) throws(ReplicaFailure) {
+        while !crdt.isWalked {
+            crdt.walk(client.visitNow) { if !isHidden($0.key) { show($0) } }
+            try pause()
+        }
+        try strong.forEachKey(show, afterBatch: pause)
+        try strong.check()
+    }
+
+    /// Shows the changed CRDT keys, system keys included, and one batch of each keyspace that has changes.
+    func forEachChanged(_ show: (FedKey) -> Void, pause: Pause) throws(ReplicaFailure) {
+        crdt.beginChanges(nowMilliseconds: SystemClock.wallMilliseconds)
+        while crdt.readChange(client.visitNow, show: { showChanged($0, show) }) { try pause() }
+        try strong.forEachChanged(show)
+    }
+
+    /// Shows the key again, whole, with the changes.
+    func repeatLater(_ key: WaitedKey) { if !strong.repeatLater(key) { crdt.changes.note(key) } }
+
+    private func showChanged(_ fed: FedKey, _ show: (FedKey) -> Void) {
+        guard fed.key.database == QuotaLedger.database else {
+            if !isHidden(fed.key) { show(fed) }
+            return
+        }
+        // Spending changes only the ledger, which the quotas with this name share.
+        for database in 0..<node.clientDatabaseCount {
+            let key = WaitedKey(database: database, name: fed.key.name)
+            let quota = fed.handle.inDatabase(database)
+            if quota.type == .quota, crdt.changes.isWanted(key) { show(FedKey(key, quota, in: fed.visit)) }
+        }
+    }
+
+    /// Whether it is a CRDT copy of a strong key, which a conversion makes or leaves for a while.
+    private func isHidden(_ key: WaitedKey) -> Bool {
+        node.cluster.keyspaces.generation != 0
+            && key.name.withView { node.cluster.keyspaces.map.keyspace(of: $0, database: key.database) } != nil
+    }
+}

@@ -1,0 +1,119 @@
+/// Encodes keys and system records as the commands that recreate them on a2 or Redis.
+import A2Base
+import A2CRDT
+import A2Commands
+import A2Keyspace
+import A2Migration
+import A2NodeState
+import A2RDB
+import A2RESPClient
+import A2Storage
+import A2ToolSupport
+
+/// Writes commands that recreate the keys, as input for `redis-cli --pipe`.
+final class RESPTarget: SnapshotTarget {
+    private let target: ByteTarget
+    private let now: Int64
+    private var database = 0
+    private(set) var losses = Losses()
+    private var scratch = ByteBuffer(capacity: 4096)
+
+    init(_ path: String?, nowMilliseconds: Int64) throws(ToolFailure) {
+        target = try ByteTarget(path: path)
+        now = nowMilliseconds
+    }
+
+    func section(_ partition: Int, pieces: [Int], _ state: ByteView) throws(ToolFailure) {
+        try LoadedState(state, partition: partition, at: now, &losses).forEachKey { (key) throws(ToolFailure) in
+            for command in WriteCommands.of(key, selected: &database) { scratch.append(request: command) }
+            try target.write(scratch.view)
+            scratch.removeAll()
+            scratch.shrink(to: 1 << 20)
+        }
+    }
+
+    func finish(_ footer: SnapshotFooter) throws(ToolFailure) { try target.finish() }
+}
+
+enum WriteCommands {
+    /// Redis accepts a million arguments per command.
+    private static let partsMax = 10_000
+
+    /// Nothing if the connection is in that database already.
+    static func selecting(_ database: Int?, _ selected: inout Int) -> [[[UInt8]]] {
+        guard let database, exchange(&selected, with: database) != database else { return [] }
+        return [.init(words: "SELECT", "\(database)")]
+    }
+
+    /// `keepsExisting`: an existing key is not overwritten.
+    static func of(_ key: VisibleKey, selected: inout Int, keepsExisting: Bool = false) -> [[[UInt8]]] {
+        if key.isOfSystem {
+            return key.records(carriedBy: .commands).flatMap { record in
+                selecting(record.row.moduleDatabase, &selected)
+                    + record.entries(in: key.value).map { keepsExisting ? $0.creation : record.overwriting($0) }
+            }
+        }
+        var commands = selecting(key.database, &selected)
+        let name = key.name.array
+        let deadline = key.deadline.map { Array("\($0)".utf8) }
+        let (type, parts): (ValueType, [[UInt8]])
+        switch key.value {
+        case .string(let value):
+            commands.append(
+                [Array("SET".utf8), name, value] + (deadline.map { [Array("PXAT".utf8), $0] } ?? [])
+                    + (keepsExisting ? [Array("NX".utf8)] : []))
+            return commands
+        case .collection(let found, let elements):
+            type = found
+            parts = elements
+        }
+        guard !keepsExisting, let filling = type.rules.fillCommand?.description else {
+            commands.append(
+                [
+                    Array("RESTORE".utf8), name, deadline ?? Array("0".utf8), payload(type, parts, key.fieldDeadlines),
+                    Array("ABSTTL".utf8),
+                ] + (keepsExisting ? [] : [Array("REPLACE".utf8)]))
+            return commands
+        }
+        commands.append([Array("DEL".utf8), name])
+        for start in stride(from: 0, to: parts.count, by: partsMax) {
+            commands.append(
+                [Array(filling.utf8), name]
+                    + type.asArguments(parts[start..<min(start + partsMax, parts.count)]))
+        }
+        for (field, deadline) in key.fieldDeadlines.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+            let words = ["FIELDS", "1"].map { Array($0.utf8) }
+            commands.append([Array("HPEXPIREAT".utf8), name, Array("\(deadline)".utf8)] + words + [field])
+        }
+        if let deadline { commands.append([Array("PEXPIREAT".utf8), name, deadline]) }
+        return commands
+    }
+
+    /// As DUMP would reply.
+    static func payload(of key: VisibleKey) -> [UInt8] {
+        switch key.value {
+        case .string(let value): value.withView { DumpPayload.make($0).array }
+        case .collection(let type, let parts): payload(type, parts, key.fieldDeadlines)
+        }
+    }
+
+    private static func payload(
+        _ type: ValueType, _ parts: [[UInt8]], _ fieldDeadlines: [[UInt8]: Int64]
+    ) -> [UInt8] {
+        var payload = ByteBuffer(capacity: 1024)
+        if !fieldDeadlines.isEmpty {
+            RDBCollectionForm.append(fields: parts, fieldDeadlines, to: &payload)
+            DumpPayload.finish(&payload, version: DumpPayload.versionOfFieldDeadlines)
+            return payload.array
+        }
+        return DumpPayload.make(type, parts: parts.count) { show in for part in parts { part.withView(show) } }.array
+    }
+}
+
+extension ValueType {
+    /// ZADD wants the score first.
+    fileprivate func asArguments(_ parts: ArraySlice<[UInt8]>) -> [[UInt8]] {
+        guard rules.order == .score else { return Array(parts) }
+        return stride(from: parts.startIndex, to: parts.endIndex, by: 2).flatMap { [parts[$0 + 1], parts[$0]] }
+    }
+}
