@@ -16,13 +16,48 @@ enum CommandPages {
         titles.map { group, title in (title, CommandTable.shared.commands.filter { $0.group.description == group }) }
     }
 
-    /// Commands that scan the partitions one at a time, not atomically.
-    private static var walks: [String] {
-        CommandTable.shared.commands.flatMap { row in
-            ([row] + row.subcommands).filter { $0.flags.contains(.walks) }.map {
-                ($0.parent.map { "\($0) " } ?? "") + $0.name.description
-            }
+    private static func names(where isIncluded: (CommandSpec.Reference) -> Bool) -> String {
+        var names: [String] = []
+        for row in CommandTable.shared.commands.flatMap({ $0.isContainer ? $0.subcommands : [$0] }) {
+            guard withUnsafePointer(to: row, isIncluded) else { continue }
+            names.append((row.parent.map { "\($0) " } ?? "") + row.name.description)
         }
+        return names.joined(separator: ", ")
+    }
+
+    /// The same columns decide in `Router`.
+    private static var refusals: String {
+        func isSplit(_ row: CommandSpec.Reference) -> Bool {
+            if case .split = row.pointee.spread { true } else { false }
+        }
+        let kinds: KeyValuePairs = [
+            "CRDT keys": ["A node that holds all keys runs every command on any of them."],
+            "Strong keys": [
+                "These commands may name keys of several keyspaces together with other keys. Each part is atomic, but the "
+                    + "whole is not: \(names { $0.pointee.spread.splitsAcrossKeyspaces }).",
+                "Any other command, and every transaction and script, gets CROSSKEYSPACE unless all its keys are in one "
+                    + "keyspace or in none. Use the keys in separate commands, or give them one prefix.",
+                "These commands may need several keyspaces, and then get CROSSKEYSPACE in a transaction or a script. "
+                    + "Send them by themselves: \(names { $0.pointee.reach.maySpanKeyspaces }).",
+                "These commands need state for each node, which a keyspace does not keep. Use keys outside its prefix: "
+                    + "\(names { $0.pointee.reach == .crdtKeys }).",
+            ],
+            "Spread keys": [
+                "These commands may name keys of several slots, and are then not atomic: \(names(where: isSplit)).",
+                "Any other command, and every transaction and script, gets CROSSSLOT unless all its keys are in one "
+                    + "slot. Give the keys one hash tag.",
+                "These commands need several nodes, and get an error in a transaction or a script. Send them by "
+                    + "themselves: \(names { $0.pointee.spread.needsSeveralNodes }).",
+            ],
+            "Keys that a2 migrate forwards to Redis": [
+                "These commands get an error until the switch, because they cannot be forwarded: "
+                    + "\(names { $0.sourceRule == .refused }).",
+                "A transaction cannot use a forwarded database together with another one, or with commands that manage "
+                    + "the node. Send these commands separately.",
+            ],
+        ]
+        return ".Sh WHAT EACH KIND OF DATA REFUSES\n"
+            + kinds.map { ".Ss \($0)\n" + $1.map { Mdoc.text($0) + "\n" }.joined(separator: ".Pp\n") }.joined()
     }
 
     static var manual: String {
@@ -41,8 +76,8 @@ enum CommandPages {
         text += "\n.Pp\n"
         text += Mdoc.text(
             "Outside MULTI, the following commands scan one partition at a time, and commands of other clients can run "
-                + "in between: \(walks.joined(separator: ", ")).")
-        text += "\n"
+                + "in between: \(names { $0.pointee.flags.contains(.walks) }).")
+        text += "\n" + refusals + ".Sh COMMANDS\n"
         for (title, commands) in groups {
             text += ".Ss \(title)\n.Bl -tag -width Ds\n"
             for row in commands {
