@@ -44,6 +44,6 @@ import Testing
     @Test("A given keyspace may be narrower than the proposal, but must not split a group") func given() throws {
         #expect(
             try verdict("SETNX app:lock:1 x; SETNX app:lock:2 x; GET app:1", given: ["0:app:lock:"]).findings.isEmpty)
-        #expect(try verdict("MGET a:1 b:1", given: ["0:a:"]).findings.map(\.isSplit) == [true])
+        #expect(try verdict("MSET a:1 x b:1 y", given: ["0:a:"]).findings.map(\.isSplit) == [true])
     }
 }
