@@ -84,7 +84,7 @@ let modules: [Module] = [
 
     .testLibrary("TestSupport", uses: ["Base"]),
     .testC("CFibers"),
-    .testLibrary("Simulator", uses: ["Replication", "Strong", "Storage", "CFibers"]),
+    .testLibrary("Simulator", uses: ["Replication", "Strong", "Storage", "CFibers", "CIntrinsics"]),
     .tests("Support/BaseTests", uses: ["Base", "CIntrinsics"]),
     .tests("Support/OptionsTests", uses: ["Options", "TestSupport"]),
     .tests("Support/OSTests", uses: ["OS", "Uring", "TestSupport"]),

@@ -33,7 +33,7 @@ public final class RequestExecutor {
     private let sliceTicks: UInt64
 
     /// A few kilobytes of commands can ask for gigabytes, from a client that reads none of them.
-    private static let splitBytes = 4 << 20
+    private static var splitBytes: Int { workLimit(4 << 20, small: 8) }
     /// The replies of reads before a write are logged with it. Beyond this, the write begins a new request.
     private static let keptReadBytesMax = 32 << 10
     private static let sliceMicroseconds = 20_000

@@ -16,7 +16,9 @@ import Testing
             ]
         }
         let others = [
-            "MGET {a}n {b}n {c}n", "MSET {a}n 5 {b}n 6 {c}n 7", "DEL {a}n {b}n {c}n", "EXISTS s:n s:h", "MGET {a}n s:n",
+            "MGET {a}n {b}n {c}n", "MSET {a}n 5 {b}n 6 {c}n 7", "DEL {a}n {b}n {c}n", "EXISTS s:n s:h",
+            "MGET {a}n s:n {b}n",
+            "DEL s:n {a}n {c}n",
             "FT.SEARCH all lamp LIMIT 0 0", "FT.AGGREGATE all * GROUPBY 0 REDUCE COUNT 0", "KEYS {b}h", "KEYS s:n",
             "FLUSHDB", "PING", "WATCH {b}n; MULTI; INCR {b}n; EXEC", "WATCH s:n; MULTI; INCR s:n; EXEC",
             "RPUSH {c}q x; BLPOP {c}q 1", "RPUSH s:q x; BLPOP s:q 1", "JSON.SET {b}d $ 1; JSON.NUMINCRBY {b}d $ 1",

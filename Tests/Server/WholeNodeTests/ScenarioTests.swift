@@ -38,6 +38,7 @@ import Testing
 
     @Test("Random scenarios keep the guarantees")
     func random() {
+        if Search.seed != nil { endProcessOnHang() }
         for seed in Search.seeds(count: 3) { _ = Self.runRandomScenario(seed: seed) }
     }
 

@@ -2,7 +2,10 @@
 ///
 /// Each seed gets a process, because a killed node leaks its heap, and so that a trap is reported with its seed.
 import A2OS
+import A2Simulator
 import A2TestSupport
+import Glibc
+import Synchronization
 import Testing
 
 @Suite(.needsDebugBuild) struct WholeNodeSoakTests {
@@ -18,6 +21,7 @@ import Testing
             let result = await #expect(
                 processExitsWith: .success, observing: [\.standardOutputContent], "A2_SEED=\(next)"
             ) { [seed = next as UInt64] in
+                endProcessOnHang()
                 print(ScenarioTests.runRandomScenario(seed: seed).simulatedMilliseconds)
                 for name in ProbeList.reached { print(name) }
             }
@@ -35,5 +39,18 @@ import Testing
         for name in ProbeList.unreached() where !reached.contains(name) { print("never reached: \(name)") }
         let possible = Set((0..<3000).flatMap { Scenario(randomFrom: $0).featurePairs })
         for pair in possible.subtracting(combined).sorted() { print("never combined: \(pair)") }
+    }
+}
+
+/// Simulated time cannot notice a thread that spins without any system call, so a real thread watches the scheduler.
+func endProcessOnHang() {
+    _ = try? Thread.start(name: "watchdog") {
+        while true {
+            let count = SimScheduler.switchCount.load(ordering: .relaxed)
+            sleep(30)
+            if SimScheduler.switchCount.load(ordering: .relaxed) == count {
+                preconditionFailure("a simulated thread hangs")
+            }
+        }
     }
 }

@@ -7,6 +7,9 @@ import Glibc
 extension SimProcess {
     private var disk: SimDisk { machine.disk }
 
+    /// The kernel ignores a slash that is doubled or ends a path.
+    private func plain(_ path: String) -> String { "/" + path.split(separator: "/").joined(separator: "/") }
+
     private func file(_ descriptor: Int32) -> DiskFile { files[descriptor]?.file ?? DiskFile(number: -1) }
 
     private func result(of call: () throws -> Int) -> Int {
@@ -37,7 +40,7 @@ extension SimProcess {
             case .writingOrCreating: .writingOrCreating
             }
         let descriptor = Int32(scheduler.nextNumber())
-        let status = status { files[descriptor] = (try disk.open(path, for: mode, permissions: 0), path) }
+        let status = status { files[descriptor] = (try disk.open(plain(path), for: mode, permissions: 0), path) }
         return status < 0 ? status : descriptor
     }
 
@@ -79,20 +82,24 @@ extension SimProcess {
         return base
     }
 
-    public func rename(_ old: String, to new: String) -> Int32 { status { try disk.rename(old, to: new) } }
+    public func rename(_ old: String, to new: String) -> Int32 {
+        status { try disk.rename(plain(old), to: plain(new)) }
+    }
 
-    public func remove(_ path: String) -> Int32 { status { try disk.remove(path) } }
+    public func remove(_ path: String) -> Int32 { status { try disk.remove(plain(path)) } }
 
-    public func makeDirectory(_ path: String) -> Int32 { status { try disk.makeDirectory(path, permissions: 0) } }
+    public func makeDirectory(_ path: String) -> Int32 {
+        status { try disk.makeDirectory(plain(path), permissions: 0) }
+    }
 
     public func syncDirectory(_ path: String) -> Int32 {
         awaitSync(of: path)
-        return status { try disk.syncDirectory(path) }
+        return status { try disk.syncDirectory(plain(path)) }
     }
 
     public func list(_ path: String, error: inout Int32) -> [String]? {
         var names: [String]?
-        error = status { names = try disk.list(path).sorted() }
+        error = status { names = try disk.list(plain(path)).sorted() }
         return names
     }
 

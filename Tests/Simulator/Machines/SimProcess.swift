@@ -81,6 +81,11 @@ public final class SimProcess: SystemCalls {
     /// How often each thread has run.
     public var wakeUps: [(thread: String, count: Int)] { threads.map { ($0.name, $0.waitCount) } }
 
+    /// The most work that a thread has done without a look at its poller; see `countVisit`.
+    public func visitsInLongestTurn(ofThread name: String) -> Int {
+        threads.filter { $0.name == name }.map(\.visitsInLongestTurn).max() ?? 0
+    }
+
     public func send(_ signal: Signals.Signal) {
         pendingSignals.append(signal.rawValue)
         signalEvent.isSignalled = true
@@ -192,6 +197,7 @@ public final class SimProcess: SystemCalls {
 
     public func wait(in poller: Int32, countMax: Int, timeoutNanoseconds: Int64) -> [PollEvent] {
         guard let poller = pollables[poller] as? SimPoller else { preconditionFailure("a wait in a closed poller") }
+        scheduler.current.hasEndedTurn = true
         wait(for: [poller], nanoseconds: timeoutNanoseconds) { poller.readiness != 0 }
         return poller.takeEvents(countMax: countMax)
     }

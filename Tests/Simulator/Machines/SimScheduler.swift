@@ -4,7 +4,9 @@
 /// seed interleaves the threads in another way.
 import A2Base
 import A2CFibers
+import A2CIntrinsics
 import A2OS
+import Synchronization
 
 public final class SimScheduler {
     private enum Event {
@@ -24,6 +26,8 @@ public final class SimScheduler {
     /// Above all real descriptors, so that a call that is not simulated, such as for a socket option, has no effect.
     private var lastNumber = 1 << 30
 
+    /// Of all simulations of this process. It stands still if a thread spins without any system call.
+    public static let switchCount = Atomic(0)
     private static let sliceNanoseconds: Int64 = 1_000_000
 
     public init(seed: UInt64) { random = SeededRandom(seed: seed) }
@@ -81,7 +85,12 @@ public final class SimScheduler {
         running = thread
         sliceEndNanoseconds = nowNanoseconds + Self.sliceNanoseconds
         SimulationHooks.current = thread.hooks
+        let visitsBefore = a2_visits().pointee
         a2_fiber_resume(fiber)
+        thread.visitsInTurn += Int(a2_visits().pointee - visitsBefore)
+        thread.visitsInLongestTurn = max(thread.visitsInLongestTurn, thread.visitsInTurn)
+        if exchange(&thread.hasEndedTurn, with: false) { thread.visitsInTurn = 0 }
+        Self.switchCount.add(1, ordering: .relaxed)
         SimulationHooks.current = nil
         running = nil
         guard thread.hasReturned else { return }
@@ -117,6 +126,10 @@ final class SimThread {
     let name: String
     var isPaused = false
     var hasMissedWakeUp = false
+    /// The work between two waits in a poller, as `countVisit` measures it.
+    fileprivate var visitsInTurn = 0
+    fileprivate(set) var visitsInLongestTurn = 0
+    var hasEndedTurn = false
     var joiner: SimThread?
     private(set) var hasReturned = false
     fileprivate(set) var waitCount = 0

@@ -153,6 +153,7 @@ public final class RemoteSession {
     public func send(from caller: Caller, waitedMilliseconds: Int64 = 0, now: Int64) {
         guard let (client, batch) = open.take() else { preconditionFailure("no batch is open") }
         precondition(client.batch == nil, "a client has two batches under way")
+        assert(client.id == caller.session.pointee.id, "a client sends the batch of another")
         caller.session.pointee.openBatch = nil
         caller.session.pointee.refreshNeedsSlowPath()
         batch.close(caller.reply, now: now - waitedMilliseconds)

@@ -180,7 +180,9 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
             stamp: header.stamp, prev: header.prev, cut: header.cut, dependencies: header.dependencies,
             hasAllDependencies: header.hasAllDependencies, records: records, &context.pointee)
         switch outcome {
-        case .applied: framesReplayed += 1
+        case .applied:
+            assert(partition.pointee.versions[header.origin] >= header.stamp, "a replayed frame would be applied again")
+            framesReplayed += 1
         case .duplicate, .waitsForCut: break
         case .malformed: throw .malformed("the records of a frame")
         case .gap, .fork:
@@ -240,6 +242,10 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         forEachOwn {
             invariant(partitions[$0].pointee.replica == latest, "a recovered partition writes under another replica id")
             partitions[$0].pointee.finishReplay(tick: sinceEpoch << Stamp.counterBits, &context.pointee)
+            invariant(partitions[$0].pointee.draftStamp.isZero, "a recovery ends inside a frame")
+            invariant(
+                partitions[$0].pointee.phase.isHeld || partitions[$0].pointee.keyCount == 0,
+                "a recovered node has keys of a partition that it has dropped")
             node.memory.report(partitions[$0])
         }
     }

@@ -97,6 +97,7 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
         var export = StateExport(.everything, readsAhead: true)
         var buffer = ByteBuffer(capacity: 256 * 1024)
         locking.acquire(partition)
+        invariant(partitions[partition].pointee.draftStamp.isZero, "a snapshot would contain an unfinished frame")
         partitions[partition].pointee.causal.beginWalk()
         export.writeHead(partitions[partition], into: &buffer)
         locking.release(partition)

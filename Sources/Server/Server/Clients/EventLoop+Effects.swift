@@ -22,7 +22,6 @@ extension EventLoop {
         _ found: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
         let session = connection.session
-        let reply = connection.reply
         if answersAsSentinel(found, arguments, connection) { return true }
         let command = found.map { CommandTable.shared.resolve($0, arguments) }
         let flags = command?.pointee.flags ?? []
@@ -50,7 +49,7 @@ extension EventLoop {
         executor.monitoredCalls = hosted?.reportsCalls ?? monitors.isWanted ? [] : nil
         // EXEC consumes the queue; monitors see its commands when they run, as in Redis.
         let transaction = session.pointee.transaction
-        let mark = reply.pointee.mark
+        let mark = connection.reply.pointee.mark
         let modeBefore = session.pointee.replyMode
         let effect = dispatch(route, command: command, arguments: arguments, connection: connection)
         if let command, !flags.isDisjoint(with: [.audited, .runsTransaction]) {
@@ -77,7 +76,8 @@ extension EventLoop {
         default: break
         }
         if modeBefore != .on || session.pointee.replyMode != .on {
-            suppressReply(since: flags.contains(.subscribes) ? reply.pointee.mark : mark, modeBefore, connection)
+            suppressReply(
+                since: flags.contains(.subscribes) ? connection.reply.pointee.mark : mark, modeBefore, connection)
         }
         connection.pointee.quorum?.finishCommand(route, since: mark, isAnswered: modeBefore == .on)
         if listens || session.pointee.tracking != nil, !flags.contains(.readOnly) {

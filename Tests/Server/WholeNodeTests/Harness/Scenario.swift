@@ -78,6 +78,8 @@ protocol ClientWorkload: AnyObject {
 extension SimulatedCluster {
     /// The keys of the workloads take a small part of this.
     private static let memoryBytesMax: Int64 = 8 << 20
+    /// With small limits, ordinary turns stay below 6,000, whatever the amount of data.
+    private static let peerTurnVisitsMax = 7500
 
     private func workload(_ clients: Scenario.Clients) -> any ClientWorkload {
         switch clients {
@@ -142,6 +144,10 @@ extension SimulatedCluster {
         let info = InfoText(client(node.id).call("INFO memory").text ?? "")
         let bytes = ["used_memory", "mem_clients_normal"].compactMap(info.integer).reduce(0, +)
         expect(bytes < Self.memoryBytesMax, "node \(node.id) uses \(bytes) bytes")
+        let visits = node.process?.visitsInLongestTurn(ofThread: "a2-peers") ?? 0
+        expect(
+            !layout.hasSmallLimits || visits < Self.peerTurnVisitsMax,
+            "the peer thread of node \(node.id) has made \(visits) visits in one turn, without serving its links")
     }
 
     /// Without clients, no thread spins.

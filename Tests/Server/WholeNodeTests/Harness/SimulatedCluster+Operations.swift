@@ -18,15 +18,16 @@ extension SimulatedCluster {
     func flush(at node: SimulatedNode) {
         let client = client(node.id)
         client.setup = [["SELECT", "7"]]
-        client.run((0..<600).map { ["SET", "flushed:\($0)", "v"] })
+        for round in 0..<pick([1, 16]) {
+            client.run([["MSET"] + (0..<500).flatMap { ["flushed:\(round).\($0)", "v"] }])
+        }
         pass(milliseconds: pick([0, 1000]))
         client.call(pick(["FLUSHDB", "FLUSHDB ASYNC"]))
     }
 
     /// Deletes keys by mistake, and restores them from the node's own directory.
     func undoDeletion(at node: SimulatedNode) {
-        // With spread data the tool copies directories to a temporary one, which is not simulated.
-        guard layout.copies == nil, layout.evictionPolicy?.hasPrefix("allkeys") != true else { return }
+        guard layout.evictionPolicy?.hasPrefix("allkeys") != true else { return }
         let start = nowMilliseconds
         let prefix = "undone:\(start):"
         let keys = (0..<8).map { prefix + "\($0)" }
@@ -37,7 +38,10 @@ extension SimulatedCluster {
         let moment = node.machine.unixMilliseconds
         pass(milliseconds: 20)
         guard !client.run([["DEL"] + keys, "WAITAOF 1 0 0".words]).contains(where: \.isError) else { return }
-        let line = "restore /data --until \(moment) --key \(prefix)* --overwrite --into \(node.machine.host):6379"
+        // With spread data, the tool fetches the history of the other nodes.
+        let directory = layout.copies == nil ? "/data" : ""
+        let line =
+            "restore \(directory) --until \(moment) --key \(prefix)* --overwrite --into \(node.machine.host):6379"
         let (isSuccess, output) = run(.snapshot, line, on: node, main: SnapshotMain.run)
         guard isSuccess else { return excuse(output, since: start) }
         let names = client.run(keys.map { ["HGET", $0, "name"] })

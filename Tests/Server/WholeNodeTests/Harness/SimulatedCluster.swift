@@ -178,6 +178,7 @@ final class SimulatedCluster {
 
     func replaceDisk(of node: SimulatedNode) {
         node.machine.disk = SimDisk(seed: newSeed())
+        try? node.machine.disk.makeDirectory("/tmp", permissions: 0)
         node.machine.disk.setBytes(Array("the secret of a simulated cluster".utf8), of: "/secret")
     }
 

@@ -67,7 +67,14 @@ final class MixedWorkload: ClientWorkload {
             ([increment], next), ([["MULTI"], increment, ["HLEN", key], ["EXEC"]], next + ["2"]),
             ([["EVAL", "return redis.call('HINCRBY', KEYS[1], 'n', 1)", "1", key]], next),
         ]
+        let known = keys.counts.keys.sorted()
         let others: [Step] = [
+            ([["EXISTS"] + known], ["\(known.count)"]),
+            (
+                known.map { ["SET", $0 + "t", "\(count)"] } + [["MGET"] + known.map { $0 + "t" }],
+                known.map { _ in "\(count)" }
+            ),
+            (known.map { ["SET", $0 + "t", "x"] } + [["UNLINK"] + known.map { $0 + "t" }], ["\(known.count)"]),
             ([["HGET", key, "n"]], ["\(count)"]),
             ([["JSON.SET", key + "d", "$", "[\(count)]"], ["JSON.GET", key + "d"]], ["[\(count)]"]),
             (["FT.SEARCH mixed @owner:{\(keys.owner)} LIMIT 0 0".words], ["\(keys.counts.count)"]),
