@@ -89,4 +89,21 @@ import Testing
             cluster.awaitEqualData()
         }
     }
+
+    @Test("The frames that a node writes of its own accord do not follow a clock that has jumped") func ownFrames() {
+        simulate(Layout()) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.serving([.accounts(.local), .mixed], thinkMilliseconds: 15) {
+                for _ in 0..<3 {
+                    cluster.pause(cluster[3]) {
+                        cluster.pass(milliseconds: 500)
+                        cluster[3].machine.wallOffsetMilliseconds += 86_400_000
+                    }
+                    cluster.pass(milliseconds: 300)
+                    cluster[3].machine.wallOffsetMilliseconds -= 86_400_000
+                    cluster.awaitReady([cluster[3]])
+                }
+            }
+        }
+    }
 }

@@ -49,8 +49,11 @@ extension Executor {
     }
 
     /// Whether the node may write frames of its own accord. The partition must be locked.
+    ///
+    /// Like a client's write, they need the clock lease: the clock may have jumped before the gate could close.
     func mayWrite(in partition: Int) -> Bool {
         partitions[partition].pointee.phase.takesClients && node.shutGate == nil
+            && context.pointee.nowMilliseconds < (node.backlog.log?.leaseMilliseconds ?? .max)
     }
 
     /// Applies a peer's frame. `bytes` is the encoded frame, for the log.
