@@ -102,7 +102,8 @@ import Testing
     @Test("Where sharing between threads is promised, not proven") func uncheckedSharing() {
         let exemptions = Exemptions([
             "Sources/Protocols/RDB/Crc64.swift": "a table that is complete before any thread reads it",
-            "Sources/Server/Server/Peers/MergePool.swift": "a wake-up hands the work over, and another hands it back",
+            "Sources/Server/Server/Process/WorkerPool.swift":
+                "a wake-up hands the work over, and another hands it back",
             "Sources/Support/Base/Guarded.swift":
                 "an address that only ThreadSanitizer's build has, and that is never dereferenced",
             "Sources/Node/Commands/Dispatch/Rows.swift": "rows that are complete before any thread reads them",

@@ -27,8 +27,8 @@ final class VoterLog {
     private var changes: [LogChange] = []
     /// The state after each write that has been requested and not yet synced.
     private var unsynced: [(lastIndex: Int, promised: Ballot)] = []
-    /// When the disk last finished a write, or got one while it had none.
-    private var diskProgressMilliseconds: Int64 = 0
+    /// When the disk got a write of this log while it had none.
+    private var unsyncedSinceMilliseconds: Int64 = 0
     private var writtenCommit: Int
 
     init(_ keyspace: KeyspaceID, _ stored: StoredVoter, first: Configuration, _ context: ProtocolContext) {
@@ -52,7 +52,8 @@ final class VoterLog {
     var isSynced: Bool { changes.isEmpty && unsynced.isEmpty }
     var isDiskStalled: Bool {
         !unsynced.isEmpty && !isDiskFull
-            && context.now - diskProgressMilliseconds > 2 * context.settings.electionMilliseconds
+            && context.now - max(unsyncedSinceMilliseconds, context.diskProgressMilliseconds) > 2
+                * context.settings.electionMilliseconds
     }
     var isVoter: Bool { configuration.contains(id) }
     var isOnlyVoter: Bool { configuration.voters.allSatisfy { $0.id == id } }
@@ -187,7 +188,7 @@ final class VoterLog {
         }
         guard !changes.isEmpty else { return }
         noteCommit()
-        if unsynced.isEmpty { diskProgressMilliseconds = context.now }
+        if unsynced.isEmpty { unsyncedSinceMilliseconds = context.now }
         unsynced.append((last.index, promised))
         context.output.diskRequests.append(DiskRequest(keyspace, .write(exchange(&changes, with: []))))
     }
@@ -202,7 +203,7 @@ final class VoterLog {
         guard invariant(unsynced.indices.contains(writeCount - 1), "a sync of unrequested writes") else { return }
         (durableIndex, durablePromise) = unsynced[writeCount - 1]
         unsynced.removeFirst(writeCount)
-        diskProgressMilliseconds = context.now
+        context.diskProgressMilliseconds = context.now
         if isDiskFull { probe("a voter's full disk has room again") }
         isDiskFull = false
     }

@@ -28,6 +28,8 @@ final class ProtocolContext {
     var random: SeededRandom
     /// Monotonic milliseconds.
     var now: Int64 = 0
+    /// When the disk last finished a write of any keyspace. A queue of other keyspaces is no stall.
+    var diskProgressMilliseconds: Int64 = 0
     var output = ConsensusOutput()
     /// By node.
     var links = [Link?](repeating: nil, count: 256)

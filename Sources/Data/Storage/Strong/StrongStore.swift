@@ -1,4 +1,5 @@
 /// Serves the protocol's disk requests for all strong keyspaces of a node, with one sync per keyspace and call.
+/// The syncs of one call overlap, so many busy keyspaces wait about as long as one.
 ///
 /// A damaged folder is set aside, and rebuilt from its readable parts: see `FolderSalvage`. A full disk delays a
 /// keyspace's requests. Any other failure of a write is final, and the caller ends the process.
@@ -14,6 +15,10 @@ public final class StrongStore {
         var changeCount = 0
         var unsyncedWriteCount = 0
         var isFull = false
+        /// Synced since the last maintenance.
+        var isRecent = false
+        /// Of the work on another thread.
+        var failure: StorageError?
         var scrubCursor: StrongWriter.ScrubCursor?
 
         init(_ keyspace: KeyspaceID) { self.keyspace = keyspace }
@@ -29,6 +34,11 @@ public final class StrongStore {
     private var busySlots: [Slot] = []
     private var replies: [DiskReply] = []
     private var retention: SnapshotRetention?
+    /// Calls `body` for each lane below `lanes`, and returns when all have finished. With a disk that threads can
+    /// share, the caller sets a function that runs them concurrently.
+    public var runLanes: (_ lanes: Int, _ body: (Int) -> Void) -> Void = { (0..<$0).forEach($1) }
+
+    private static let lanesMax = 64
 
     /// `directory` is the node's data directory.
     public init(in directory: String, on disk: any Disk, segmentBytes: Int = 8 << 20, faults: StorageFaults = []) {
@@ -57,23 +67,42 @@ public final class StrongStore {
             }
             slot.operations.append(request.operation)
         }
+        var written: [Slot] = []
         for slot in exchange(&busySlots, with: []) {
             slot.writer?.unixMilliseconds = unixMilliseconds
-            do {
-                try work(slot)
-                slot.isFull = false
-            } catch {
-                guard error.isFull else { throw error }
-                if !exchange(&slot.isFull, with: true) { reply(slot, .full(reason: error.description)) }
-                busySlots.append(slot)
-            }
-            if slot.writer == nil, !slot.isFull {
-                slots.removeAll { $0 === slot }
-                slotsByID[slot.keyspace] = nil
-            }
+            do { try work(slot) } catch { slot.failure = error }
+            if slot.failure == nil, slot.unsyncedWriteCount > 0 { written.append(slot) } else { try conclude(slot) }
             if let deliver, !replies.isEmpty { deliver(exchange(&replies, with: [])) }
         }
+        overlap(written) { (writer) throws(StorageError) in try writer.sync() }
+        for slot in written {
+            if slot.failure == nil { noteSynced(slot) }
+            try conclude(slot)
+        }
         return exchange(&replies, with: [])
+    }
+
+    private func overlap(_ slots: [Slot], _ body: (StrongWriter) throws(StorageError) -> Void) {
+        let lanes = min(slots.count, Self.lanesMax)
+        func run(lane: Int) {
+            for index in stride(from: lane, to: slots.count, by: lanes) {
+                do { if let writer = slots[index].writer { try body(writer) } } catch { slots[index].failure = error }
+            }
+        }
+        if lanes == 1 { run(lane: 0) } else if lanes > 1 { runLanes(lanes, run) }
+    }
+
+    /// A slot that has found the disk full stays busy.
+    private func conclude(_ slot: Slot) throws(StorageError) {
+        if let error = slot.failure.take() {
+            guard error.isFull else { throw error }
+            if !exchange(&slot.isFull, with: true) { reply(slot, .full(reason: error.description)) }
+            return busySlots.append(slot)
+        }
+        slot.isFull = false
+        guard slot.writer == nil else { return }
+        slots.removeAll { $0 === slot }
+        slotsByID[slot.keyspace] = nil
     }
 
     /// Begins a pass of the scrubber over all folders, which `maintain` continues.
@@ -107,9 +136,12 @@ public final class StrongStore {
         self.retention = retention
         // History gives way to a full disk.
         if retention != nil, isWaiting { self.retention = SnapshotRetention(count: 1, reachUnixMilliseconds: .max) }
+        for slot in slots { slot.writer?.retention = self.retention }
+        // Only a keyspace that was written has marks to sync.
+        overlap(slots.filter(\.isRecent)) { (writer) throws(StorageError) in try writer.maintain() }
         for slot in slots {
-            slot.writer?.retention = self.retention
-            try slot.writer?.maintain()
+            if let error = slot.failure.take() { throw error }
+            if !exchange(&slot.isRecent, with: false) { try slot.writer?.maintain() }
         }
         try scrub()
     }
@@ -132,12 +164,16 @@ public final class StrongStore {
             slot.operations.removeFirst()
         }
         slot.operations = []
-        try sync(slot)
     }
 
     private func sync(_ slot: Slot) throws(StorageError) {
         guard slot.unsyncedWriteCount > 0 else { return }
         try slot.writer?.sync()
+        noteSynced(slot)
+    }
+
+    private func noteSynced(_ slot: Slot) {
+        slot.isRecent = true
         reply(slot, .synced(writeCount: exchange(&slot.unsyncedWriteCount, with: 0)))
     }
 

@@ -25,6 +25,7 @@ extension PeerStack: PeerMachine where Locking == PartitionLocks {
     func output(link: Int) -> UnsafeMutablePointer<ByteBuffer>? { network.output(link: link) }
     func noteSent(link: Int, byteCount: Int, _ now: Moment) { network.noteSent(link: link, byteCount: byteCount, now) }
     func notePausedForLog(link: Int) { network.notePausedForLog(link: link) }
+    func wouldWaitForDisk(link: Int) -> Bool { network.wouldWaitForDisk(link: link) }
     func waitingByteCount(link: Int) -> Int { network.waitingByteCount(link: link) }
     func isProved(link: Int) -> Bool { network.isProved(link: link) }
     func deliveryDelayMilliseconds(link: Int) -> Int { network.deliveryDelayMilliseconds(link: link) }
@@ -44,10 +45,13 @@ extension PeerStack where Locking == PartitionLocks {
         replication.clientPort = UInt16(clamping: shared.node.process.readings().port)
         if !listeners.isEmpty { replication.entrance = shared.node.entrance(at: replication.advertise.host) }
         if let incarnation { replication.incarnation = incarnation }
+        // One message of frames has no work for more than 16 threads.
+        let laneCount = min(shared.mailboxes.count, 16)
         self.init(
             node: shared.node, locking: shared.locks, settings: replication,
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
-            random: SeededRandom(seed: Entropy.seed), threads: MergePool.threads(loopCount: shared.mailboxes.count),
+            random: SeededRandom(seed: Entropy.seed),
+            threads: laneCount > 1 ? MergeThreads(count: laneCount, run: WorkerPool(name: "a2-merge").run) : nil,
             recovered: recovered)
     }
 }

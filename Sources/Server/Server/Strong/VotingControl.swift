@@ -103,7 +103,9 @@ final class VotingControl: Sendable {
     private func runDisk() {
         do throws(StorageError) {
             if let directory = host.directory {
-                try serve(StrongStore(in: directory, on: SystemDisk()))
+                let store = StrongStore(in: directory, on: SystemDisk())
+                store.runLanes = WorkerPool(name: "a2-sync").run
+                try serve(store)
             } else {
                 try serve(StrongStore(in: "/", on: MemoryDisk(), segmentBytes: 1 << 20))
             }
