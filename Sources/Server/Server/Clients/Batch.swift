@@ -221,8 +221,7 @@ struct Batch: ~Copyable {
             let effect = loop.executor.followPlainTransaction(
                 command, arguments, partition: item.partition, reply: connection.reply, session: connection.session)
         else { return false }
-        connection.pointee.lastCommand = command
-        connection.pointee.commandCount &+= 1
+        connection.pointee.noteCommand(command)
         if case .none = effect { return true }
         loop.carryOut(effect, command: command, arguments: arguments, connection: connection)
         return true
@@ -296,8 +295,7 @@ struct Batch: ~Copyable {
             if let command = item.command, item.partition >= 0, !isWatched,
                 loop.executor.admitsPlainly(command, arguments, session)
             {
-                connection.pointee.lastCommand = command
-                connection.pointee.commandCount &+= 1
+                connection.pointee.noteCommand(command)
                 let effect = loop.executor.runSingleKey(
                     command, arguments, partition: item.partition, hash: item.hash, reply: reply, session: session)
                 if case .none = effect { continue }

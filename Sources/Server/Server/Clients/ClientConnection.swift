@@ -250,3 +250,12 @@ extension UnsafeMutablePointer<ClientConnection> {
     @inline(__always) var reply: UnsafeMutablePointer<ReplyWriter> { pointee.reply }
     @inline(__always) var output: UnsafeMutablePointer<ReplyWriter> { pointee.output }
 }
+
+extension ClientConnection {
+    /// For CLIENT LIST.
+    @inline(__always)
+    mutating func noteCommand(_ command: Command.Reference) {
+        lastCommand = command
+        commandCount &+= 1
+    }
+}

@@ -40,10 +40,7 @@ extension EventLoop {
         }
         if defers(route, command: command, arguments: arguments, connection: connection) { return false }
         connection.pointee.coldReads.hasWaited = false
-        if command != nil {
-            connection.pointee.lastCommand = command
-            connection.pointee.commandCount &+= 1
-        }
+        if let command { connection.pointee.noteCommand(command) }
         // The monitors of a client's own node see its commands, wherever they run.
         let hosted = session.pointee.spread.isHosted ? connection.pointee.hosted?.session : nil
         executor.monitoredCalls = hosted?.reportsCalls ?? monitors.isWanted ? [] : nil

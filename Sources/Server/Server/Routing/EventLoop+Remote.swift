@@ -27,8 +27,7 @@ extension EventLoop {
             !SpreadAdmission.hasOtherRoutes(connection.session, node, spread.routes),
             routing.remote.appendPlainly(command, arguments, from: connection.caller, executor: &executor)
         {
-            connection.pointee.lastCommand = command
-            connection.pointee.commandCount &+= 1
+            connection.pointee.noteCommand(command)
             if routing.remote.isBatchComplete { routing.sendBatch(of: connection) }
             return true
         }
@@ -49,8 +48,7 @@ extension EventLoop {
         let session = connection.session
         let reply = connection.reply
         guard !isWatched, executor.admitsPlainly(command, arguments, session) else { return false }
-        connection.pointee.lastCommand = command
-        connection.pointee.commandCount &+= 1
+        connection.pointee.noteCommand(command)
         let effect = executor.runSingleKey(
             command, arguments, partition: partition, hash: hash, reply: reply, session: session)
         if case .none = effect { return true }
