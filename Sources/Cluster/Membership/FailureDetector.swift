@@ -1,4 +1,5 @@
-/// The failure detector. It guides reports, tunnels and substitutes, and has no influence on causal stability.
+/// The failure detector. It guides homes, readiness, `reachable`, relays, tunnels and substitutes. It has no influence
+/// on causal stability, or on the size of a quorum.
 ///
 /// The detector follows SWIM, over the existing links: every node hears every other several times a second, so no ping
 /// target has to be chosen. A heartbeat reports first-hand how long ago its sender heard each other node; a peer that
@@ -7,12 +8,19 @@
 ///
 /// A suspicion carries the suspect's incarnation number, and the suspect refutes it by raising that number. Reports
 /// about a lower incarnation are stale and ignored.
+///
+/// A node reports on itself only to say that its disk is stuck (suspect) or that it stops (dead). Release 0.10 ignores
+/// such reports.
 import A2Base
 import A2PeerWire
 
 /// This node's view of a peer's health.
 public enum PeerCondition: UInt8, Sendable, CaseIterable {
     case alive
+    /// Heard, but it does not apply or sync what it is sent; see `PeerProgress`.
+    case stalled
+    /// It has announced an orderly stop, and is not suspect yet.
+    case stopped
     /// Silent here, but heard by other nodes.
     case unreachable
     /// No known peer hears it.
@@ -23,6 +31,8 @@ public enum PeerCondition: UInt8, Sendable, CaseIterable {
     public var name: String {
         switch self {
         case .alive: "alive"
+        case .stalled: "stalled"
+        case .stopped: "stopped"
         case .unreachable: "unreachable from here"
         case .suspect: "suspect"
         case .dead: "dead"
@@ -50,6 +60,9 @@ public struct FailureDetector: Sendable {
     private var lastSequence: UInt64 = 0
     private var lastTickMilliseconds: Int64?
     private var hasRefuted = false
+    private var disk = DiskProgress()
+    /// This node's own disk is stuck, or was a moment ago, and a peer can do its work.
+    public private(set) var isStalled = false
 
     private struct OutstandingProbe: Sendable {
         var sequence: UInt64
@@ -90,6 +103,20 @@ public struct FailureDetector: Sendable {
         peers[index].heard(incarnation: incarnation, now.monotonicMilliseconds)
     }
 
+    /// Call when a heartbeat is due to all peers, whether or not they have links.
+    public mutating func expectAnswers() { for index in peers.indices { peers[index].progress.expectAnswer() } }
+
+    /// The peer has acknowledged something, or has read output that was blocked.
+    public mutating func noteAnswer(from replica: Replica) {
+        if let index = index(of: replica) { peers[index].progress.noteAnswer() }
+    }
+
+    public mutating func noteLinked(with replica: Replica) {
+        if let index = index(of: replica) { peers[index].noteLinked() }
+    }
+
+    public mutating func noteLog(stepCount: UInt64) { disk.stepCount = stepCount }
+
     public mutating func measured(roundTripMilliseconds: Int64, with replica: Replica) {
         guard let index = index(of: replica) else { return }
         peers[index].roundTrip.measured(milliseconds: roundTripMilliseconds)
@@ -101,8 +128,11 @@ public struct FailureDetector: Sendable {
         learn(report, from: author, saidAtMilliseconds: now.monotonicMilliseconds - underWay, now)
     }
 
-    /// Merges the reply to a probe. Unsolicited and duplicate replies are ignored.
+    /// Merges the reply to a probe. Unsolicited and duplicate replies are ignored, unless they are about their sender.
     public mutating func learn(sequence: UInt64, _ report: PeerReport, from helper: Replica, _ now: Moment) {
+        if report.replica == helper, let index = index(of: helper) {
+            return peers[index].learn(own: report.health, now.monotonicMilliseconds)
+        }
         let asked = probes.firstIndex { probe in
             probe.sequence == sequence && probe.helper == helper && probe.about == report.replica
         }
@@ -147,6 +177,15 @@ public struct FailureDetector: Sendable {
 
     public func condition(of replica: Replica) -> PeerCondition? { index(of: replica).map { peers[$0].condition } }
 
+    public var isDiskLate: Bool { disk.isLate }
+    public var isDiskStuck: Bool { disk.isStuck }
+
+    /// Whether the peer is stalled, and has not resumed its work either.
+    public func isStuck(_ replica: Replica, _ now: Moment) -> Bool {
+        index(of: replica).map { peers[$0].condition == .stalled && peers[$0].isStuck(now.monotonicMilliseconds) }
+            ?? false
+    }
+
     public func roundTrip(with replica: Replica) -> RoundTrip? { index(of: replica).map { peers[$0].roundTrip } }
 
     /// The time since the last message from the peer itself; nil if there was none.
@@ -160,7 +199,10 @@ public struct FailureDetector: Sendable {
     /// Call at least twice a second.
     public mutating func tick(_ now: Moment) -> [DetectorEvent] {
         let present = now.monotonicMilliseconds
-        excuseOwnPause(present)
+        let gap = present - (exchange(&lastTickMilliseconds, with: present) ?? present)
+        excuseOwnPause(gap, present)
+        // A thread that is late has not read the answers either.
+        judgeProgress(elapsedMilliseconds: min(gap, timing.probeMilliseconds / 4), present)
         var events: [DetectorEvent] = []
         if hasRefuted { events.append(.refuted(incarnation: incarnation)) }
         hasRefuted = false
@@ -175,10 +217,24 @@ public struct FailureDetector: Sendable {
         return events
     }
 
+    /// Missing answers count only against a minority, since they may be this node's fault, or all nodes may be
+    /// overloaded. A stuck disk counts whenever any node works.
+    private mutating func judgeProgress(elapsedMilliseconds: Int64, _ present: Int64) {
+        disk.idleMilliseconds += elapsedMilliseconds
+        let heard = peers.indices.filter { peers[$0].isHeard(present, timing) && peers[$0].condition != .stopped }
+        for index in heard { peers[index].progress.noteHeard(milliseconds: elapsedMilliseconds) }
+        let stuck = heard.filter { peers[$0].isStuck(present) }
+        let workingCount = heard.count - stuck.count + (disk.isStuck ? 0 : 1)
+        for index in stuck where workingCount >= (peers[index].progress.hasStuckDisk(present) ? 1 : stuck.count) {
+            peers[index].progress.probation.extend(present)
+        }
+        // A node whose log is full stops reading its links, and so no longer hears the peers that work.
+        if disk.isStuck, workingCount > 0 || isStalled && heard.isEmpty { disk.probation.extend(present) }
+        isStalled = disk.probation.isActive(present)
+    }
+
     /// A pause of this process does not count as silence of its peers.
-    private mutating func excuseOwnPause(_ present: Int64) {
-        let gap = present - (lastTickMilliseconds ?? present)
-        lastTickMilliseconds = present
+    private mutating func excuseOwnPause(_ gap: Int64, _ present: Int64) {
         guard gap > 2 * timing.probeMilliseconds else { return }
         probe("the failure detector excuses its own pause")
         for index in peers.indices { peers[index].shift(by: gap, atMost: present) }

@@ -37,12 +37,15 @@ struct PeerHearing: Sendable {
     private var evidenceAtMilliseconds: Int64
     private var watchedAtMilliseconds: Int64
     private var suspectedAtMilliseconds: Int64?
+    /// When the peer announced that it was stopping.
+    private var stoppedAtMilliseconds: Int64?
     private(set) var condition = PeerCondition.alive
     private var reported = PeerCondition.alive
     var probeAtMilliseconds: Int64
     /// The next helper to probe through; chosen at random for each period of silence.
     var helperTurn: Int?
     var roundTrip = RoundTrip()
+    var progress = PeerProgress()
 
     init(_ replica: Replica, _ present: Int64) {
         self.replica = replica
@@ -65,7 +68,7 @@ struct PeerHearing: Sendable {
         let age = heardAtMilliseconds.map { UInt32(clamping: max(present - $0, 0)) }
         let health: PeerHealth =
             switch condition {
-            case .alive, .unreachable: .alive
+            case .alive, .stalled, .stopped, .unreachable: .alive
             case .suspect: .suspect
             case .dead: .dead
             }
@@ -78,6 +81,18 @@ struct PeerHearing: Sendable {
         helperTurn = nil
         trust(present)
     }
+
+    mutating func noteLinked() {
+        stoppedAtMilliseconds = nil
+        progress.noteAnswer()
+    }
+
+    mutating func learn(own health: PeerHealth, _ present: Int64) {
+        if health == .suspect { progress.noteStuckDisk(present) }
+        if health == .dead { stoppedAtMilliseconds = present }
+    }
+
+    func isStuck(_ present: Int64) -> Bool { progress.isStuck(present, roundTrip: roundTrip) }
 
     private mutating func trust(_ evidenceAt: Int64) {
         evidenceAtMilliseconds = max(evidenceAtMilliseconds, evidenceAt)
@@ -99,9 +114,18 @@ struct PeerHearing: Sendable {
     mutating func judge(_ present: Int64, _ timing: DetectorTiming) {
         guard present - evidenceAtMilliseconds > timing.suspectMilliseconds else {
             suspectedAtMilliseconds = nil
-            condition = silence(present) > timing.suspectMilliseconds ? .unreachable : .alive
+            // The last messages of a process that stops may follow its announcement.
+            if let stoppedAt = stoppedAtMilliseconds, evidenceAtMilliseconds - stoppedAt <= timing.suspectMilliseconds {
+                condition = .stopped
+                progress = PeerProgress()
+            } else if silence(present) > timing.suspectMilliseconds {
+                condition = .unreachable
+            } else {
+                condition = progress.probation.isActive(present) ? .stalled : .alive
+            }
             return
         }
+        progress = PeerProgress()
         let suspectedAt = suspectedAtMilliseconds ?? present
         suspectedAtMilliseconds = suspectedAt
         condition = present - suspectedAt > timing.deadMilliseconds ? .dead : .suspect

@@ -93,9 +93,10 @@ public struct ProcessInterface: Sendable {
     public var keyspaceStatuses: @Sendable () -> [KeyspaceStatus] = { [] }
     /// MEMORY PURGE: gives free memory back to the system.
     public var releaseMemory: @Sendable () -> Void = {}
-    /// A2.DEBUG CLOCK and A2.DEBUG DISK.
+    /// A2.DEBUG CLOCK, DISK and HANG.
     public var shiftWallClock: @Sendable (_ milliseconds: Int32) -> Void = { _ in }
     public var simulateDisk: @Sendable (_ isFull: Bool) -> Void = { _ in }
+    public var hangDisk: @Sendable (_ milliseconds: Int64) -> Void = { _ in }
     /// The peer thread is about to lock a partition for a long time, so loops must avoid it. Nil ends the reservation.
     public var reserveForJoin: @Sendable (Int?) -> Void = { _ in }
     /// Returns cryptographically random bytes.

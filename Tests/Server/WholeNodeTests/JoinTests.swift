@@ -32,4 +32,11 @@ import Testing
             cluster.expect(states < 300, "the joiner has fetched \(states) states")
         }
     }
+
+    @Test("A machine that has only the former secret joins during the overlap of a rotation") func formerSecret() {
+        simulate(Layout(hasSecret: true)) { cluster in
+            cluster.rotateSecret(at: cluster[1])
+            cluster.join(inRegion: 0)
+        }
+    }
 }

@@ -6,8 +6,11 @@ public struct ClusterMember: Equatable, Sendable {
     public var region: String
     /// The member is about to leave, and must stop being a voter.
     public var isLeaving: Bool
+    /// The member has been dead or stalled for `replace-after`, while most of its region was running.
+    public var isOverdue: Bool
 
-    public init(node: UInt8, region: String, isLeaving: Bool = false) {
+    public init(node: UInt8, region: String, isLeaving: Bool = false, isOverdue: Bool = false) {
+        self.isOverdue = isOverdue
         self.node = node
         self.region = region
         self.isLeaving = isLeaving

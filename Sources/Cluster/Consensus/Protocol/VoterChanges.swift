@@ -1,7 +1,8 @@
 /// The owner's changes of the configuration: joint consensus for the voters, and the operator's settings.
 ///
 /// New voters first catch up as learners. A joint entry then names the old and the new voters, and once it is committed
-/// a second entry names the new ones alone. Silence never removes a voter. A region without a voter has a learner for good.
+/// a second entry names the new ones alone. Silence never leaves fewer voters: the vote of an overdue member moves to
+/// another node of its region. A region without a voter has a learner for good.
 import A2Base
 
 final class VoterChanges {
@@ -9,7 +10,7 @@ final class VoterChanges {
     private let ownership: Ownership
     private var context: ProtocolContext { log.context }
     private var applications: [UInt8: (application: Application, milliseconds: Int64)] = [:]
-    /// A vote that is to move to a node which has fewer.
+    /// A vote that is to move to a node which has fewer, or away from an overdue one.
     private var move: (from: UInt8, to: UInt8)?
     /// No other voters are wanted.
     private(set) var isSettled = false
@@ -43,7 +44,7 @@ final class VoterChanges {
 
     /// The other nodes that could take a copy now.
     private var candidates: [Application] {
-        context.members.compactMap { isPresent($0.node) ? applications[$0.node]?.application : nil }
+        context.members.compactMap { isPresent($0.node) && !$0.isOverdue ? applications[$0.node]?.application : nil }
             .filter { !$0.isLeaving }
     }
 
@@ -113,6 +114,7 @@ final class VoterChanges {
         }
         isSettled = context.members.isEmpty
         guard mayChange, !context.members.isEmpty else { return }
+        if move == nil { replaceOverdueVoter() }
         var configuration = log.configuration
         if let request { configuration.namedNodes = request.namedNodes }
         let home = homeRegion(dominantRegion: dominantRegion)
@@ -132,6 +134,28 @@ final class VoterChanges {
         probe("a change of voters begins")
         configuration.next = wanted
         append(context.faults.contains(.changesVotersAtOnce) ? finished(configuration, with: wanted) : configuration)
+    }
+
+    /// The heir is in the same region, so the layout and its tolerance stay as they are.
+    private func replaceOverdueVoter() {
+        let voters = log.configuration.voters
+        guard log.configuration.namedNodes == nil, request == nil else { return }
+        for voter in voters where context.members.contains(where: { $0.node == voter.node && $0.isOverdue }) {
+            let heirs = candidates.map(\.applicant).filter(\.isDurable).map(\.voter).filter { heir in
+                heir.region == voter.region && !voters.contains { $0.node == heir.node }
+            }
+            guard let heir = heirs.min(by: { context.load[$0.node].votes < context.load[$1.node].votes }) else {
+                continue
+            }
+            probe("an overdue voter is replaced")
+            context.warn(
+                log.keyspace,
+                "node \(voter.node) has been unreachable or stalled for replace-after, so node \(heir.node) takes its "
+                    + "vote. If it will not return, see a2 help replace")
+            context.load[heir.node].votes += 1
+            move = (voter.node, heir.node)
+            return
+        }
     }
 
     private func homeRegion(dominantRegion: String?) -> String? {

@@ -12,6 +12,8 @@ final class ForwardingClient {
         let extent: ForwardedRequest.Extent
         var hasScriptTexts = false
         var isCancelled = false
+        /// None while the command is blocked at the home.
+        var deadlineMilliseconds = Int64.max
     }
 
     /// The writes that went to one home.
@@ -27,6 +29,8 @@ final class ForwardingClient {
     private(set) var visited: [LinkEnd] = []
     var subscribed: [LinkEnd] = []
     var parts: [Part] = []
+    /// The links that still owe the reply to a request that has timed out. Until it comes, they get no other.
+    var overdue: [LinkEnd] = []
 
     private var writes: [Writes] = []
     /// Written at homes that have passed these partitions on, and have since gone.
@@ -67,6 +71,7 @@ final class ForwardingClient {
     /// `held` is what the node held last. It has dropped the rest only after their planned holders had all of it.
     func noteClosed(_ link: LinkEnd, held: PartitionSet) {
         visited.removeAll { $0 == link }
+        overdue.removeAll { $0 == link }
         subscribed.removeAll { $0 == link }
         guard let index = writes.firstIndex(where: { $0.link == link }) else { return }
         let lost = writes.remove(at: index)

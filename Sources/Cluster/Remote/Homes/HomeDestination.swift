@@ -2,7 +2,8 @@
 ///
 /// A round sends each pending piece to the home of its partition, and ends when all these homes have answered. So the
 /// commands for one partition keep their order, also if a home refuses some and the next round sends them elsewhere. A
-/// write whose reply is lost is never sent again, because no other node can know whether it has run. A batch holds about
+/// write whose reply is lost is never sent again, because no other node can know whether it has run. A reply that
+/// misses its deadline counts as lost. A batch holds about
 /// `ForwardedReply.bytesMax` of replies for each home. All times are monotonic milliseconds.
 import A2Base
 import A2Commands
@@ -22,10 +23,14 @@ public final class HomeDestination: RemoteDestination {
     /// The clients whose next round waits for a home, and those that track with BCAST.
     private var waiting: [ForwardingClient] = []
     private var subscribers: [ForwardingClient] = []
+    /// A lower bound on the deadlines of all parts.
+    private var nextDeadlineMilliseconds = Int64.max
     private var messages: [(link: LinkEnd, message: ForwardedMessage)] = []
 
     /// How often a refused batch is sent again, and a handover looks at the requests under way.
     private static let retryMilliseconds: Int64 = 5
+    /// How long a failing home has to confirm that it has withdrawn a request, once another can take over.
+    private static let withdrawalMillisecondsMax: Int64 = 1000
 
     public init(node: Node) { self.node = node }
 
@@ -47,9 +52,23 @@ public final class HomeDestination: RemoteDestination {
 
     public override func cancelWait(of remote: RemoteClient, now: Int64) {
         let client = client(for: remote)
-        for index in client.parts.indices where !exchange(&client.parts[index].isCancelled, with: true) {
-            post(.cancel, id: client.id, on: client.parts[index].link)
+        for place in client.parts.indices {
+            cancel(place, of: client, deadlineMilliseconds: now + node.remoteReplyMillisecondsMax)
         }
+    }
+
+    private func cancel(_ place: Int, of client: ForwardingClient, deadlineMilliseconds: Int64) {
+        limit(place, of: client, toMilliseconds: deadlineMilliseconds)
+        if !exchange(&client.parts[place].isCancelled, with: true) {
+            post(.cancel, id: client.id, on: client.parts[place].link)
+        }
+    }
+
+    private func limit(_ place: Int, of client: ForwardingClient, toMilliseconds deadline: Int64) {
+        guard deadline < client.parts[place].deadlineMilliseconds, client.parts[place].link != .loopback else { return }
+        client.parts[place].deadlineMilliseconds = deadline
+        nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, deadline)
+        nextTickMilliseconds = min(nextTickMilliseconds, deadline)
     }
 
     public override func release(_ remote: RemoteClient, now: Int64) {
@@ -138,8 +157,12 @@ public final class HomeDestination: RemoteDestination {
             if isPending, client.parts.isEmpty, batch.hasLargeReplies { break }
             index += 1
         }
-        for part in client.parts { send(part, of: batch, client) }
+        for place in client.parts.indices {
+            limit(place, of: client, toMilliseconds: now + node.remoteReplyMillisecondsMax)
+            send(client.parts[place], of: batch, client)
+        }
         guard client.parts.isEmpty else { return }
+        if isPending, !client.overdue.isEmpty { batch.refusedSinceMilliseconds = batch.refusedSinceMilliseconds ?? now }
         if isPending { wait(client, now: now) } else { report(.roundEnded, of: remote) }
     }
 
@@ -239,7 +262,7 @@ public final class HomeDestination: RemoteDestination {
             client.parts[part].pieces.append(index)
         } else {
             // Only the home of the first unfinished command can bring the replies that are held closer to the client.
-            if batch.hasLargeReplies, !client.parts.isEmpty { return }
+            if batch.hasLargeReplies && !client.parts.isEmpty || client.overdue.contains(link) { return }
             var extent: ForwardedRequest.Extent = scope.map { batch.mayBlock ? .written($0) : .served($0) } ?? .slots
             if case .relay = batch.purpose { extent = .wholeNode }
             var part = ForwardingClient.Part(link: link, pieces: [], extent: extent)
@@ -308,12 +331,18 @@ public final class HomeDestination: RemoteDestination {
             client.subscribed.removeAll { $0 == link }
             renewSubscriptions()
         case .blocked(let timeoutMilliseconds, let body):
-            guard let client = clients[message.id], let batch = client.batch, batch.mayBlock else { return }
+            guard let client = clients[message.id], let batch = client.batch, batch.mayBlock,
+                let place = client.parts.firstIndex(where: { $0.link == link })
+            else { return }
+            if !client.parts[place].isCancelled { client.parts[place].deadlineMilliseconds = .max }
             if !body.isEmpty { batch.replaceCommand(with: body) }
             batch.refusedSinceMilliseconds = nil
             report(.blocked(timeoutMilliseconds: timeoutMilliseconds), of: client.remote)
         case .reply(let reply):
-            if let client = clients[message.id] { follow(reply, on: link, client, now: now) }
+            if let client = clients[message.id] {
+                client.overdue.removeAll { $0 == link }
+                follow(reply, on: link, client, now: now)
+            }
             guard reply.ending == .stopping, link != .loopback else { return }
             routes.noteStopping(link.node, now: now)
             adoptRoutes(now: now)
@@ -337,7 +366,8 @@ public final class HomeDestination: RemoteDestination {
         switch (reply.ending, batch.purpose) {
         case (_, .subscription): batch.answer(part.pieces[0], with: .empty)
         case (.lost, .relay):
-            batch.failWhole(with: .built("ERR the link with node \(link.node) closed before it answered"))
+            batch.failWhole(
+                with: .built("ERR node \(link.node) did not answer, so the command may or may not have run"))
         case (_, .relay)
         where reply.ending == .overflowed || batch.replyBytes + reply.replies.count > HostedSession.relayedReplyBytesMax:
             batch.failWhole(with: .fixed("ERR the reply is too large to relay: connect to that node"))
@@ -444,11 +474,38 @@ public final class HomeDestination: RemoteDestination {
         routes.advanceHandovers(now: now) { link, partitions in
             let users = sortedClients { $0.uses(link, for: partitions) }
             for client in users where client.batch?.mayBlock == true { cancelWait(of: client.remote, now: now) }
+            if routes.view[link.node]?.isFailing == true { withdraw(users, from: link, now: now) }
             return !users.isEmpty || link == .loopback && isBusyHere
         }
+        if now >= nextDeadlineMilliseconds { expire(now: now) }
         for client in exchange(&waiting, with: []) { report(.roundEnded, of: client.remote) }
         adoptRoutes(now: now)
-        nextTickMilliseconds = routes.isHandingOver ? now + Self.retryMilliseconds : .max
+        nextTickMilliseconds = routes.isHandingOver ? now + Self.retryMilliseconds : nextDeadlineMilliseconds
+    }
+
+    /// The commands that have not started there then run at the next home, without an error.
+    private func withdraw(_ users: [ForwardingClient], from link: LinkEnd, now: Int64) {
+        for client in users {
+            guard let place = client.parts.firstIndex(where: { $0.link == link }) else { continue }
+            probe("a request is withdrawn from a failing home")
+            cancel(place, of: client, deadlineMilliseconds: now + Self.withdrawalMillisecondsMax)
+        }
+    }
+
+    private func expire(now: Int64) {
+        nextDeadlineMilliseconds = .max
+        for client in sortedClients(where: { !$0.parts.isEmpty }) {
+            while let place = client.parts.firstIndex(where: { $0.deadlineMilliseconds <= now }) {
+                probe("a home misses the deadline of a request")
+                let link = client.parts[place].link
+                cancel(place, of: client, deadlineMilliseconds: .max)
+                client.overdue.append(link)
+                follow(ForwardedReply(.lost), on: link, client, now: now)
+            }
+            for part in client.parts {
+                nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, part.deadlineMilliseconds)
+            }
+        }
     }
 }
 

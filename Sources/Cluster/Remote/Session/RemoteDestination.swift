@@ -2,6 +2,7 @@
 ///
 /// This is a class to be overridden, because the path of a request has no existentials. All times are monotonic
 /// milliseconds.
+import A2NodeState
 
 open class RemoteDestination {
     public enum Report {
@@ -39,4 +40,10 @@ open class RemoteDestination {
 
     /// The client has disconnected, and its last batch has ended.
     open func release(_ client: RemoteClient, now: Int64) {}
+}
+
+extension Node {
+    /// How long a home or the source of a migration may take for a command that does not block. It is generous, because
+    /// a slow script or KEYS is no failure, and a failed home is noticed much sooner.
+    public var remoteReplyMillisecondsMax: Int64 { max(20_000, cluster.keyspaces.timeoutMilliseconds) }
 }

@@ -32,6 +32,8 @@ struct DialTarget {
     /// The node that answered there.
     var peer: PeerIdentity?
     var finding = Finding.nothingWrong
+    /// Selects the secret to prove, among those that this node accepts. During a rotation the peer may know only one.
+    var secretChoice = 0
     /// The last logged problem, so that it is not logged repeatedly.
     var complaint = ""
 

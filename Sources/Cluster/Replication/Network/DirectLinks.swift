@@ -178,7 +178,8 @@ extension PeerNetwork {
         peers.members = [ClusterMember(node: nodeID, region: identity.region, isLeaving: !membership.isStaying)]
         for entry in members.present where !peers.members.contains(where: { $0.node == entry.node }) {
             let node = entry.node
-            peers.members.append(ClusterMember(node: node, region: entry.region))
+            peers.members.append(
+                ClusterMember(node: node, region: entry.region, isOverdue: overdueNodes.contains(node)))
             if policies.isDown(node) { peers.down.append(node) }
             if policies.isBlocked(node) { peers.blocked.append(node) }
             peers.delayMilliseconds[node] = policies.delayMilliseconds(node)
@@ -215,7 +216,7 @@ extension PeerNetwork {
         else { return close(link) }
         if let request = link.tunnelRequest { return enterTunnel(request, after: greeting, link) }
         if let destination = greeting.destination { return serveTunnel(from: greeting.sender, to: destination, link) }
-        guard formation.isMember, dialled.map({ $0 == target }) ?? link.handshake.awaitsHello else {
+        guard formation.isMember, link.offer == nil, dialled.map({ $0 == target }) ?? link.handshake.awaitsHello else {
             return close(link)
         }
         if dialled == nil {

@@ -9,8 +9,8 @@ public enum PeerAction: Sendable {
     /// The network has forgotten this link, whose connection now leads on to another member. The host starts afresh on
     /// it, and answers as for `dial`.
     case enterTunnel(link: Int, target: Int)
-    /// The network has forgotten this link. The host sends `unsent`, dials the address, and copies bytes between the two.
-    case serveTunnel(link: Int, unsent: [UInt8], to: PeerAddress, between: [UInt8])
+    /// The network has forgotten this link. The host sends `unsent`, and connects it with the other end.
+    case serveTunnel(link: Int, unsent: [UInt8], to: TunnelEnd, between: [UInt8])
     /// Close after flushing `output`, within a second. The host answers with `closed`.
     case close(link: Int)
     /// The host answers with `logRead`, unless the link closes first. Each link has at most one read outstanding.
@@ -41,6 +41,15 @@ public enum PeerAction: Sendable {
     case direct(DirectLinkAction)
     /// Write one line to the server log.
     case log(LogSeverity, String)
+}
+
+public enum TunnelEnd: Sendable {
+    /// The host dials it, and copies bytes between the two connections.
+    case address(PeerAddress)
+    /// The same with a link that the network has forgotten.
+    case link(Int)
+    /// The host starts afresh on the connection, as if it had accepted it.
+    case thisNode
 }
 
 /// A request to read part of the write-ahead log for a peer.

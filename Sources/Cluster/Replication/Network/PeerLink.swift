@@ -41,6 +41,8 @@ final class PeerLink {
     var helper: UInt8?
     /// Set while the connection ends at a helper, which has not agreed to the tunnel yet.
     var tunnelRequest: Tunnels.Request?
+    /// Set while the connection is an unused offer.
+    var offer: Offers.Role?
     /// The peer is in another region.
     var isRemote = false
     var relayOutbox = RelayOutbox()

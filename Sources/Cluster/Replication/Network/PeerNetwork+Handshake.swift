@@ -42,6 +42,7 @@ extension PeerNetwork {
         if let request = link.tunnelRequest {
             return greetDirect(request.helper, destination: request.destination, on: link)
         }
+        if case .made(let node) = link.offer { return greetDirect(node, destination: nodeID, on: link) }
         guard link.isUpstream else { return }
         guard linksWithPeers else { return introduce(link) }
         link.handshake = handshake(.dialler, helper: link.helper)
@@ -49,12 +50,13 @@ extension PeerNetwork {
     }
 
     /// Nil where the cluster has no secret.
-    func sealedConnection(_ role: HandshakeRole, _ place: LinkPlace) -> SealedConnection? {
+    func sealedConnection(_ role: HandshakeRole, _ place: LinkPlace, secretChoice: Int = 0) -> SealedConnection? {
         if settings.trust.secretKeys.isEmpty { return nil }
         // A waiting node needs the promise of members that have joined since its invitation, whose keys it learns only
         // with the data. It exchanges nothing but introductions, so the secret is enough.
         var trust = settings.trust
         if formation.isWaiting { trust.demandsInvitation = false }
+        trust.secretKeys.swapAt(0, secretChoice % trust.secretKeys.count)
         var opening = LinkOpening(role, trust: trust, nonce: newNonce(), place: place)
         opening.demandsEncryption = settings.demandsEncryption
         return SealedConnection(opening)
@@ -144,7 +146,9 @@ extension PeerNetwork {
     func advance(_ link: PeerLink, _ message: LinkMessage, _ now: Moment) {
         guard formation.isWaiting || isAdmitted(link) else { return turnAway(link, message, now) }
         if case .direct(let greeting) = message { return receive(greeting, link) }
-        guard directLinks.dialled[link.number] == nil, link.tunnelRequest == nil else { return close(link) }
+        guard directLinks.dialled[link.number] == nil, link.tunnelRequest == nil, link.offer == nil else {
+            return close(link)
+        }
         // The node may have joined a cluster since it accepted the connection.
         if case .hello(let hello) = message, link.handshake.awaitsHello {
             link.handshake = handshake(.acceptor)
@@ -200,7 +204,12 @@ extension PeerNetwork {
         if !link.isIntroduced { targets[target].finding = isDuplicate ? .refusesAsDuplicate : .nothingWrong }
         if isDuplicate { notify(.duplicateDetected) }
         // These refusals are transient: this node's previous process times out, and a link that is kept down comes up.
-        let isPassing = refusal.code == .duplicateNode || refusal.code == .busy
+        var isPassing = refusal.code == .duplicateNode || refusal.code == .busy
+        if refusal.code == .secretWrong, isTheirs, settings.trust.secretKeys.count > 1 {
+            probe("a dial tries another secret")
+            targets[target].secretChoice += 1
+            isPassing = true
+        }
         let delay = isPassing ? targets[target].backoff.failed(&random) : targets[target].backoff.refused(&random)
         targets[target].nextDialMilliseconds = now.monotonicMilliseconds + delay
         complain(target, isTheirs ? "a peer refused the link: \(text)" : text)
@@ -239,6 +248,7 @@ extension PeerNetwork {
             targets[target].complaint = ""
         }
         detector.heard(from: replica, now)
+        detector.noteLinked(with: replica)
         membership.forgetNotice(of: replica)
         announce(peer.identity, now)
         // Persist the peer now: a node whose disk lists no peer asks none after a crash.

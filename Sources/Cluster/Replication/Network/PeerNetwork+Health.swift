@@ -1,9 +1,11 @@
 /// Runs the failure detector. Health is reported and determines which peers are dialled. It affects membership only
 /// with --stability-timeout, which expels a member that has been dead for that long.
+import A2Backlog
 import A2Base
 import A2Membership
 import A2NodeState
 import A2PeerWire
+import Synchronization
 
 extension PeerNetwork {
     func runDetector(_ now: Moment) {
@@ -18,6 +20,7 @@ extension PeerNetwork {
         if interval > settings.timing.heartbeatIdleMilliseconds, health.isSignDue(settings, now) {
             for link in links where link.isEstablished && link.unsentByteCount == 0 { link.send(.alive) }
         }
+        detector.noteLog(stepCount: node.cluster.logStepCount.load(ordering: .relaxed))
         for event in detector.tick(now) {
             switch event {
             case .probe(let helper, let sequence, let about):
@@ -33,9 +36,35 @@ extension PeerNetwork {
                         + "repeats, check the network and the load of this node")
             }
         }
+        reportOwnDisk(now)
         maintainTunnels(now)
         expelExpiredMembers(now)
         closeFormerReplicas(now)
+    }
+
+    /// A frame from beyond the clock lease waits for its renewal. This thread could then no longer report the disk, or
+    /// hear whether its peers do better, so the frames stay in their sockets.
+    public func wouldWaitForDisk(link number: Int) -> Bool {
+        guard detector.isDiskLate, let link = link(number), link.isEstablished, !link.isUpstream else { return false }
+        return node.backlog.log?.awaitsLease(atMilliseconds: now.unixMilliseconds + 300) == true
+    }
+
+    private func reportOwnDisk(_ now: Moment) {
+        if detector.isDiskStuck, health.isDiskReportDue(settings, now) { announce(own: .suspect) }
+        guard exchange(&counters.isStalled, with: detector.isStalled) != detector.isStalled else { return }
+        notify(.statusChanged)
+        guard detector.isStalled else { return log(.notice, "this node's disk works again, so the node is ready") }
+        probe("a node with a stuck disk leaves its work to its peers")
+        log(
+            .warning,
+            "this node's disk is stuck, so the node is not ready, and its peers take over its keys. Check the disk "
+                + "and the kernel log")
+    }
+
+    /// Unlike a heartbeat, this does not wait for earlier writes or for the disk.
+    func announce(own health: PeerHealth) {
+        let report = PeerReport(replica, incarnation: detector.incarnation, health: health, heardMilliseconds: nil)
+        for link in links where link.isEstablished { link.send(.probeReply(sequence: 0, report: report)) }
     }
 
     private func noteCondition(of peer: Replica, from former: PeerCondition, to condition: PeerCondition, now: Moment) {
@@ -43,10 +72,17 @@ extension PeerNetwork {
         // Silence does not prove that a node has stopped, and an operator who reads "dead" expels it.
         func phrase(_ state: PeerCondition) -> String { state == .dead ? "unreachable" : state.name }
         var text = "\(name) is \(phrase(condition)) (was \(phrase(former)))"
-        if condition != .alive { text += ": check that node and the network" }
+        let isExpected = condition == .alive || condition == .stopped
+        if condition == .stalled {
+            probe("a peer is stalled")
+            text += ": it does not apply or sync writes, so other nodes serve its keys. Check its disk and the network"
+        } else if !isExpected {
+            text += ": check that node and the network"
+        }
         if condition == .dead { text += ". It may still serve clients; if it will not return, see a2 help replace" }
         // Members close their links with a node that has departed, so their silence is expected.
-        if !membership.isOut { log(condition == .alive ? .notice : .warning, text) }
+        if !membership.isOut { log(isExpected ? .notice : .warning, text) }
+        notify(.statusChanged)
         health.note(condition, of: peer, now)
         if condition == .dead { notify(.peerDied) }
     }
@@ -116,6 +152,7 @@ struct HealthWatch {
     var isMemberAway: Bool?
     private var nextMilliseconds: Int64 = 0
     private var nextSignMilliseconds: Int64 = 0
+    private var nextDiskReportMilliseconds: Int64 = 0
     private var deaths: [(replica: Replica, monotonicMilliseconds: Int64)] = []
 
     /// True ten times a second.
@@ -129,6 +166,12 @@ struct HealthWatch {
     mutating func isSignDue(_ settings: ReplicationSettings, _ now: Moment) -> Bool {
         guard now.monotonicMilliseconds >= nextSignMilliseconds else { return false }
         nextSignMilliseconds = now.monotonicMilliseconds + settings.timing.heartbeatIdleMilliseconds
+        return true
+    }
+
+    mutating func isDiskReportDue(_ settings: ReplicationSettings, _ now: Moment) -> Bool {
+        guard now.monotonicMilliseconds >= nextDiskReportMilliseconds else { return false }
+        nextDiskReportMilliseconds = now.monotonicMilliseconds + settings.timing.heartbeatIdleMilliseconds
         return true
     }
 

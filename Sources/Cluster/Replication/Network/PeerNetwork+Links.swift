@@ -74,8 +74,11 @@ extension PeerNetwork {
 
     public func dialFailed(target index: Int, reason: String, _ now: Moment) {
         setClock(now)
-        tunnels.dialling[index] = nil
-        tunnels.agreed[index] = nil
+        if let node = Offers.node(ofTarget: index) {
+            offers.dialling.remove(node)
+            return delayOffers(to: node, now)
+        }
+        if tunnels.agreed.removeValue(forKey: index) == nil { tunnels.dialling[index] = nil }
         if index >= Tunnels.targetOffset { return }
         if let direct = DirectLinks.target(numbered: index) { return directLinks.retry(direct, &random, now) }
         let delay = targets[index].backoff.failed(&random)
@@ -98,12 +101,15 @@ extension PeerNetwork {
     /// `socket` is the other end of the connection, "ip:port".
     public func dialled(target: Int, link number: Int, socket: String = "", _ now: Moment) {
         setClock(now)
-        let request = tunnels.dialling.removeValue(forKey: target)
+        // The host enters a tunnel at once, so a dial for the same target is another attempt.
         let helper = tunnels.agreed.removeValue(forKey: target)?.helper
+        let request = helper == nil ? tunnels.dialling.removeValue(forKey: target) : nil
+        let offeredTo = Offers.node(ofTarget: target)
+        if let offeredTo { offers.dialling.remove(offeredTo) }
         let direct = DirectLinks.target(numbered: target)
         var index: Int?
         let address: String
-        if let member = request?.helper ?? direct?.node {
+        if let member = request?.helper ?? direct?.node ?? offeredTo {
             address = upstreams.first { $0.peer?.node == member }?.place ?? socket
             if let direct, request == nil { directLinks.noteDialled(direct, link: number) }
         } else {
@@ -115,20 +121,27 @@ extension PeerNetwork {
         }
         let link = PeerLink(
             number: number, target: index, place: address, handshake: handshake(.dialler),
-            sealed: sealedConnection(.dialler, LinkPlace(name: address, socket: socket)), tableVersion: members.version,
+            sealed: sealedConnection(
+                .dialler, LinkPlace(name: address, socket: socket),
+                secretChoice: index.map { targets[$0].secretChoice } ?? 0), tableVersion: members.version,
             now)
         link.tunnelRequest = request
         link.helper = helper
-        links.insert(link, at: links.lastIndex { $0.number < number }.map { $0 + 1 } ?? 0)
+        link.offer = offeredTo.map { .made(to: $0) }
+        insert(link)
         if let sealed = link.sealed { return sealed.start() }
         greet(link)
+    }
+
+    private func insert(_ link: PeerLink) {
+        links.insert(link, at: links.lastIndex { $0.number < link.number }.map { $0 + 1 } ?? 0)
     }
 
     /// `socket` is this end of the connection, "ip:port".
     public func accepted(link number: Int, from: String, socket: String = "", _ now: Moment) {
         setClock(now)
         let sealed = sealedConnection(.acceptor, LinkPlace(name: settings.advertise.description, socket: socket))
-        links.append(
+        insert(
             PeerLink(
                 number: number, target: nil, place: from, handshake: handshake(.acceptor), sealed: sealed,
                 tableVersion: members.version, now))
@@ -140,7 +153,12 @@ extension PeerNetwork {
         guard let index = links.firstIndex(where: { $0.number == number }) else { return }
         let link = links.remove(at: index)
         forget(link)
-        if let request = link.tunnelRequest { dialFailed(target: request.target, reason: reason, now) }
+        if let request = link.tunnelRequest { abandon(request, now) }
+        if case .made(let node) = link.offer,
+            now.monotonicMilliseconds - link.openedMilliseconds < settings.timing.tunnelMilliseconds
+        {
+            delayOffers(to: node, now)
+        }
         if let target = link.target, link.helper == nil {
             targets[target].state = .waiting
             if formation.isWaiting, !link.isIntroduced { formation.note(nil, from: targets[target].address) }
@@ -235,7 +253,10 @@ extension PeerNetwork {
         guard let link = link(number) else { return }
         link.bytesSent &+= UInt64(byteCount)
         // Blocked output has drained, so the other end is alive, however long its answer takes.
-        if link.waitsForRoom, byteCount > 0 { noteLife(of: link, now) }
+        if link.waitsForRoom, byteCount > 0 {
+            noteLife(of: link, now)
+            if link.isUpstream, let peer = link.peerReplica { detector.noteAnswer(from: peer) }
+        }
         if link.waitsForRoom { link.congestedMilliseconds = now.monotonicMilliseconds }
         link.waitsForRoom = link.unsentByteCount > 0
     }
@@ -383,8 +404,9 @@ extension PeerNetwork {
         case .down, .block:
             let which = policy == .down ? "the direct path to" : "the links with"
             log(.notice, "A2.LINK disabled \(which) node \(number): A2.LINK \(number) UP undoes that")
-            for link in links where link.peer?.node == number && policies.forbids(number, helper: link.helper) {
-                close(link)
+            for link in links where link.peer?.node == number {
+                let isOffered = link.helper == number || link.helper == nodeID
+                if isOffered || policies.forbids(number, helper: link.helper) { close(link) }
             }
         case .delay(let milliseconds): log(.notice, "A2.LINK delays node \(number) by \(milliseconds) ms")
         }

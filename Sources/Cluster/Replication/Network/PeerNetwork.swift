@@ -42,6 +42,7 @@ public final class PeerNetwork {
     var peers: [Peer] = []
     var policies = LinkPolicies()
     var tunnels = Tunnels()
+    var offers = Offers()
     var directLinks = DirectLinks()
     /// How far each peer's backlog is durable here, including from earlier runs.
     var storedResumePoints: [HandshakeFacts.ResumePoint] = []
@@ -54,6 +55,8 @@ public final class PeerNetwork {
     var members = MemberTable()
     /// Nil in a cluster that has never been spread. Only `PlanFollower` changes it.
     var plan: Placement?
+    /// The members that have failed for `replace-after`. Only `PlanFollower` changes them.
+    var overdueNodes: Set<UInt8> = []
     /// Only `FormatLevelKeeper` changes it.
     var formatLevel: FormatLevel
     var storedMembersVersion: UInt64 = 0

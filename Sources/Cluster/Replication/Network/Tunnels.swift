@@ -3,6 +3,8 @@
 /// The node authenticates with the helper and names the destination. The helper dials that, and from then on only copies
 /// bytes, so the two ends authenticate and encrypt as on any connection. The direct links take the path of the ordinary
 /// one. The node keeps dialling the member itself, and a link that succeeds replaces the tunnel.
+///
+/// If the helper is the destination itself, the connection is one of its `Offers`.
 import A2Base
 import A2Membership
 import A2PeerWire
@@ -12,6 +14,8 @@ struct Tunnels {
         let target: Int
         let helper: UInt8
         let destination: UInt8
+        /// Set if this node is the helper of another member's tunnel: that member, and its link.
+        var source: (node: UInt8, link: Int)?
     }
 
     /// A member whose link is broken.
@@ -50,6 +54,7 @@ extension PeerNetwork {
 
     func maintainTunnels(_ now: Moment) {
         guard settings.timing.tunnelMilliseconds > 0, !isGone else { return }
+        maintainOffers(now)
         let former = exchange(&tunnels.outages, with: [:])
         for member in members.present where member.node != nodeID && isBroken(member, now) {
             var outage = former[member.replica] ?? Tunnels.Outage()
@@ -91,31 +96,54 @@ extension PeerNetwork {
     }
 
     func dial(_ request: Tunnels.Request, _ now: Moment) {
-        guard let index = directUpstream(to: request.helper)?.target else {
-            return dialFailed(target: request.target, reason: "its helper is unreachable", now)
-        }
+        if request.helper == request.destination { return awaitOffer(for: request, now) }
+        guard let index = directUpstream(to: request.helper)?.target else { return abandon(request, now) }
         tunnels.dialling[request.target] = request
         actions.append(.dial(target: request.target, address: targets[index].address))
+    }
+
+    /// Another attempt for the same target may be under way, so this leaves `dialling` and `agreed` alone.
+    func abandon(_ request: Tunnels.Request, _ now: Moment) {
+        if let source = request.source.flatMap({ link($0.link) }) { close(source) }
+        if let direct = DirectLinks.target(numbered: request.target) { directLinks.retry(direct, &random, now) }
     }
 
     /// `greeting` is the helper's answer.
     func enterTunnel(_ request: Tunnels.Request, after greeting: DirectGreeting, _ link: PeerLink) {
         guard greeting.sender == request.helper, greeting.destination == request.destination else { return close(link) }
+        if let source = request.source {
+            guard let asking = self.link(source.link), !asking.isClosing else { return close(link) }
+            probe("a member joins two that can only dial out")
+            detach(link)
+            return openTunnel(from: source.node, to: request.destination, at: .link(link.number), asking)
+        }
         detach(link)
         tunnels.agreed[request.target] = request
         actions.append(.enterTunnel(link: link.number, target: request.target))
     }
 
     func serveTunnel(from source: UInt8, to destination: UInt8, _ link: PeerLink) {
-        guard link.handshake.awaitsHello, source != destination, let index = directUpstream(to: destination)?.target
-        else { return close(link) }
-        probe("a member serves a tunnel")
+        if destination == source { return receiveOffer(from: source, link) }
+        if destination == nodeID, link.offer == .made(to: source) {
+            return openTunnel(from: source, to: destination, at: .thisNode, link)
+        }
+        guard link.handshake.awaitsHello, link.offer == nil else { return close(link) }
+        if let index = directUpstream(to: destination)?.target {
+            probe("a member serves a tunnel")
+            return openTunnel(from: source, to: destination, at: .address(targets[index].address), link)
+        }
+        guard tunnels.helpers[destination] == destination else { return close(link) }
+        let request = Tunnels.Request(
+            target: 0, helper: destination, destination: destination, source: (source, link.number))
+        awaitOffer(for: request, now)
+    }
+
+    private func openTunnel(from source: UInt8, to destination: UInt8, at end: TunnelEnd, _ link: PeerLink) {
         greetDirect(source, destination: destination, on: link)
         detach(link)
         actions.append(
             .serveTunnel(
-                link: link.number, unsent: link.outgoing.pointee.array, to: targets[index].address,
-                between: [source, destination]))
+                link: link.number, unsent: link.outgoing.pointee.array, to: end, between: [source, destination]))
     }
 
     /// Call when a link to the peer is established.
@@ -124,6 +152,12 @@ extension PeerNetwork {
         guard exchange(&tunnels.helpers[peer.node], with: helper) != helper else { return }
         directLinks.notePolicyChange()
         guard let helper else { return log(.notice, "this node reaches \(peer.logName) directly again") }
+        if helper == peer.node {
+            return log(
+                .notice,
+                "this node cannot dial \(peer.logName), which opens the connections instead. Unless that node is "
+                    + "behind NAT, check its firewall and its option advertise")
+        }
         log(
             .warning, "this node reaches \(peer.logName) only through node \(helper): check the network between the two"
         )

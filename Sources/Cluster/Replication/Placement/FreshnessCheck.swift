@@ -108,7 +108,11 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         firstReviewMilliseconds = start
         let recent = now.monotonicMilliseconds - settings.timing.recoveryMilliseconds
         return network.members.present.contains { member in
-            if member.node == nodeID || streamedBy.contains(member.replica) { return false }
+            if member.node == nodeID || streamedBy.contains(member.replica)
+                || network.detector.isStuck(member.replica, now)
+            {
+                return false
+            }
             guard let link = network.downstream(from: member.replica) else {
                 return start > recent && !network.targets.contains { $0.address == member.address && $0.isUnreachable }
             }
@@ -117,14 +121,16 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// The members of this region that are not dead, and those of other regions for the partitions that none of these has.
+    /// The members of this region that are neither dead nor stuck, and those of other regions for the partitions that none of these has.
     private func awaitedHolders(_ now: Moment) -> [(replica: Replica, partitions: PartitionSet)] {
         // The detector revives a peer only at its next tick, which may come after the peer's first messages.
         func isDead(_ peer: Replica) -> Bool {
             network.detector.condition(of: peer) == .dead
                 && (network.detector.silentMilliseconds(of: peer, now) ?? .max) > lagMillisecondsMax
         }
-        let others = network.members.present.filter { $0.node != nodeID && !isDead($0.replica) }
+        let others = network.members.present.filter {
+            $0.node != nodeID && !isDead($0.replica) && !network.detector.isStuck($0.replica, now)
+        }
         func served(by member: MemberEntry) -> PartitionSet { network.holdings[member.replica]?.takingClients ?? .all }
         let own = network.holdings.own.takingClients
         let onlyHere = others.filter { $0.region == settings.region }.reduce(own) { $0.subtracting(served(by: $1)) }

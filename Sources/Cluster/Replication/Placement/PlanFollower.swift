@@ -1,5 +1,5 @@
 /// Decides which plan this node follows: that of the member table once it has stopped changing, with substitutes for
-/// holders that have been dead for `replace-after`.
+/// holders that have been dead or stalled for `replace-after`. Keyspaces replace the same members as voters.
 ///
 /// Nodes may follow different plans for a while. That costs spare copies but no data, because a holder drops a
 /// partition only after others have confirmed it.
@@ -22,7 +22,7 @@ final class PlanFollower: PeerProtocol {
     /// The input of the plan.
     private var followed: [Placement.Member] = []
     private var replaced: Set<UInt8> = []
-    private var deadSinceMilliseconds: [UInt8: Int64] = [:]
+    private var failedSinceMilliseconds: [UInt8: Int64] = [:]
     private var nextReviewMilliseconds: Int64 = 0
 
     init(_ network: PeerNetwork) { self.network = network }
@@ -47,8 +47,10 @@ final class PlanFollower: PeerProtocol {
         if isSteady || !network.counters.hasServedPlan { followed = latest }
         network.counters.isPlanPending = followed != latest
         defer { noteReadiness() }
-        guard isSpread || network.plan != nil || network.holdings.isSpread else { return }
-        let overdue = overdueMembers(now)
+        let hasPlan = isSpread || network.plan != nil || network.holdings.isSpread
+        reviewOverdue(sharesVerdicts: hasPlan, now)
+        guard hasPlan else { return }
+        let overdue = network.overdueNodes.filter { node in latest.contains { $0.node == node } }
         let follower = node.cluster.source.report.order.map(\.node).flatMap { id in
             followed.first { $0.node == id }?.node
         }
@@ -59,7 +61,7 @@ final class PlanFollower: PeerProtocol {
             probe("a dead holder gets a substitute")
             log(
                 .warning,
-                "node \(member) has been unreachable for \(settings.timing.replaceAfterMilliseconds / 1000) s: other "
+                "node \(member) has been unreachable or stalled for \(settings.timing.replaceAfterMilliseconds / 1000) s: other "
                     + "nodes take copies of its partitions (replace-after). If it will not return, see a2 help replace")
         }
         replaced = overdue
@@ -112,21 +114,40 @@ final class PlanFollower: PeerProtocol {
         )
     }
 
-    /// A node that hears no majority of its region begins no substitution: it is more likely to be cut off itself, and
-    /// would try to hold everything. Members that have substitutes already do not count.
-    private func overdueMembers(_ now: Moment) -> Set<UInt8> {
-        let rows = network.members.present.filter { $0.region == settings.region }
-        let living = Set(rows.filter { network.detector.condition(of: $0.replica) != .dead }.map(\.node))
-        let dead = Set(rows.map(\.node)).subtracting(living)
-        deadSinceMilliseconds = Dictionary(
-            uniqueKeysWithValues: dead.map { ($0, deadSinceMilliseconds[$0] ?? now.monotonicMilliseconds) })
+    /// Only while most of a region runs does a member of it become overdue. Otherwise this node is more likely to be
+    /// cut off itself, and would try to hold everything. Members that are overdue already do not count.
+    private func reviewOverdue(sharesVerdicts: Bool, _ now: Moment) {
+        let rows = network.members.present
+        func hasFailed(_ row: MemberEntry) -> Bool {
+            let condition = network.detector.condition(of: row.replica)
+            return condition == .dead || condition == .stalled
+        }
+        let working = Set(rows.filter { !hasFailed($0) }.map(\.node))
+        let failed = Set(rows.map(\.node)).subtracting(working)
+        failedSinceMilliseconds = Dictionary(
+            uniqueKeysWithValues: failed.map { ($0, failedSinceMilliseconds[$0] ?? now.monotonicMilliseconds) })
         let limit = settings.timing.replaceAfterMilliseconds
-        let known = Set(rows.filter(network.isOverdue).map(\.node))
-        let mayBegin = limit > 0 && living.subtracting(known).count > dead.subtracting(known).count
-        let due = deadSinceMilliseconds.filter { mayBegin && now.monotonicMilliseconds - $0.value >= limit }
-        var changed = rows.filter { $0.overdue.isSet ? $0.node == nodeID : due[$0.node] != nil }
+        let known = network.overdueNodes.intersection(failed).union(rows.filter(network.isOverdue).map(\.node))
+        let due = rows.filter { row in
+            guard let since = failedSinceMilliseconds[row.node], now.monotonicMilliseconds - since >= limit else {
+                return false
+            }
+            let voices = Set(rows.filter { $0.region == row.region }.map(\.node)).subtracting(known)
+            return voices.intersection(working).count > voices.intersection(failed).count
+        }
+        let overdue = limit > 0 ? known.union(due.map(\.node)) : []
+        if exchange(&network.overdueNodes, with: overdue) != overdue { network.directLinks.notePolicyChange() }
+        if sharesVerdicts { share(dead: limit > 0 ? due : []) }
+    }
+
+    /// The mark in the member table ends the quorum claims of a dead member. Only that member removes it.
+    private func share(dead due: [MemberEntry]) {
+        var changed = network.members.present.filter { row in
+            if row.overdue.isSet { return row.node == nodeID }
+            return row.region == settings.region && due.contains { $0.replica == row.replica }
+                && network.detector.condition(of: row.replica) == .dead
+        }
         for index in changed.indices { changed[index].overdue.isSet.toggle() }
         if network.members.merge(changed) { network.broadcastMembers() }
-        return limit > 0 ? known.union(due.keys) : []
     }
 }

@@ -90,6 +90,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         writes.removeAll { decide($0.command, writtenUpTo: $0.position, now) }
     }
 
+    /// `reachable` waits for no other member, because no other is a home.
     private func isAlive(_ member: Replica) -> Bool { network.detector.condition(of: member) == .alive }
 
     /// A command that needs an unreachable member fails at once, instead of at its timeout.

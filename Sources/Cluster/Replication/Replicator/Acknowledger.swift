@@ -134,6 +134,7 @@ struct Acknowledger {
         guard acknowledgement.durablePosition <= acknowledgement.appliedPosition else {
             return network.fail(link, "an acknowledgement of more durable writes than applied ones")
         }
+        network.detector.noteAnswer(from: peer.replica)
         link.sending.acknowledged = max(link.sending.acknowledged, acknowledgement.appliedPosition)
         link.sending.framesAcknowledged = acknowledgement.frameCount
         link.relayOutbox.remove(before: acknowledgement.relayedNumber, now)

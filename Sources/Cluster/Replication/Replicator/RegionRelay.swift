@@ -21,6 +21,7 @@ struct RegionRelay {
     private func isCandidate(_ link: PeerLink) -> Bool {
         link.isRemote && network.pace.isBusy && !network.pace.isAwaited && link.helper == nil
             && !link.sending.filter.isActive && link.sending.fromLog == nil
+            && link.peerReplica.flatMap(network.detector.condition) != .stalled
     }
 
     private func isTarget(_ link: PeerLink, of relay: PeerLink, at place: StreamPlace, _ now: Moment) -> Bool {

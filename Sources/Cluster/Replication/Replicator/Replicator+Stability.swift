@@ -48,6 +48,7 @@ extension Replicator {
         heartbeat.cut = announcedCut
         heartbeat.counted = ownCounted
         network.annotate(&heartbeat, now)
+        network.detector.expectAnswers()
         #if DEBUG
             if faults.contains(.heartbeatOutOfBand) {
                 for link in network.downstreams { link.send(.heartbeat(heartbeat)) }

@@ -94,7 +94,8 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
             region: peers.filter { $0.region == settings.region }.map { $0.reachableEntrance != nil },
             elsewhere: peers.filter { $0.region != settings.region }.map { $0.reachableEntrance != nil })
         seniority.update(
-            isReady: node.isReadyForClients, side: side, clientBytes: node.process.traffic().inputBytes, now)
+            isReady: node.isReadyForClients && !network.detector.isStalled, side: side,
+            clientBytes: node.process.traffic().inputBytes, now)
         if seniority.readyUnixMilliseconds == former { return }
         if former == 0 {
             seniority.rank(after: peers.compactMap { $0.reachableEntrance?.readyUnixMilliseconds }.max() ?? 0)

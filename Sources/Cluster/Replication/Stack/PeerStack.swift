@@ -194,6 +194,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         if replicator.handOver == nil { quotas.bookMeters(now) }
         if network.node.backlog.log == nil { replicator.spares.handBack() }
         replicator.sendLast(now)
+        network.announce(own: .dead)
     }
 
     #if DEBUG

@@ -17,7 +17,7 @@ extension ClusterReport.Peer {
     }
 
     /// The member is unreachable, so its unacknowledged writes must be retained until it returns or is expelled.
-    var isSilent: Bool { isPresent && health != "alive" }
+    var isSilent: Bool { isPresent && health != "alive" && !isStalled }
 }
 
 extension Node {

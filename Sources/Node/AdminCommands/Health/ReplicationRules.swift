@@ -32,12 +32,29 @@ let replicationRules: [FindingRule] = [
         nextStep: ClusterHealth.linkAdvice
     ) { facts in facts.peers.filter { !$0.isInTouch && !facts.isUnreachable($0) }.map(facts.missingLink) },
     FindingRule(
+        code: "node-stalled", severity: .warning, isShared: true,
+        meaning: "A member is running, but does not apply or sync the writes that it is sent. Others serve its keys.",
+        nextStep: "check the disk of that node, and the network to it"
+    ) { facts in
+        facts.peers.filter(\.isStalled).map { peer in
+            Observation(
+                evidence: "\(peer.name) is stalled", subject: peer.name, nextStep: facts.causeOfDelay(with: peer))
+        }
+    },
+    FindingRule(
         code: "link-tunnelled", severity: .notice,
-        meaning: "Two members reach each other only through a third, which adds latency and a point of failure.",
+        meaning: "Two members reach each other only through a third, which adds latency and a point of failure, "
+            + "or only one of them can dial the other.",
         nextStep: "repair the network between them; the link then returns to the direct path"
     ) { facts in
         facts.peers.compactMap { peer in
             guard peer.isInTouch, let helper = peer.helper else { return nil }
+            if helper == peer.node {
+                return Observation(
+                    evidence: "it cannot dial \(peer.name), which opens the connections instead", subject: peer.name,
+                    nextStep:
+                        "nothing, if \(peer.name) is behind NAT. Otherwise check its firewall and its option advertise")
+            }
             let evidence = "it reaches \(peer.name) only through \(facts.name(of: helper))"
             return Observation(evidence: evidence, subject: peer.name)
         }

@@ -111,7 +111,9 @@ let resourceRules: [FindingRule] = [
         code: .diskSlow, severity: .critical, meaning: "Writes have waited seconds for the disk.",
         nextStep: "check the load of the disk, and the kernel log"
     ) { facts in
-        let isSlow = facts.disk.diskIsSlow || facts.keyspaces.contains { $0.status?.isDiskStalled == true }
+        let isSlow =
+            facts.disk.diskIsSlow || facts.cluster.isStalled
+            || facts.keyspaces.contains { $0.status?.isDiskStalled == true }
         return .when(isSlow, "writes are waiting for its disk")
     },
     FindingRule(

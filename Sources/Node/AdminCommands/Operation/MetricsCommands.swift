@@ -37,6 +37,7 @@ private func ready(_ call: inout Invocation) throws(CommandError) {
     if !call.node.isLoading, let gate = call.node.shutGate { throw .built(gate.text) }
     if let obstacle = call.node.startupObstacle { throw .built(obstacle) }
     if call.node.cluster.withLock({ $0.isDraining }) { throw .fixed("ERR This node is leaving the cluster") }
+    if call.node.hasStuckDisk { throw .fixed("ERR The disk of this node is stuck") }
     let strong = call.node.cluster.keyspaces.contents
     for declared in strong.declared
     where !strong.map.keyspaces.contains(where: { $0.isOpen && $0.definition.covers(declared) }) {
@@ -51,10 +52,20 @@ private func ready(_ call: inout Invocation) throws(CommandError) {
     call.reply.ok()
 }
 
+extension Node {
+    /// The peer thread, which judges that, may itself be waiting for the disk. Its last report then decides.
+    fileprivate var hasStuckDisk: Bool {
+        let report = cluster.withLock { $0 }
+        return report.isStalled
+            || process.steadyMilliseconds() >= report.expiryMilliseconds && persistence.withLock { $0.diskIsSlow }
+                && report.peers.contains { $0.isLinked && $0.health == "alive" }
+    }
+}
+
 extension ClusterReport.Peer {
     /// The maximum age of the peer's writes that this node may lack; nil if the peer has never been heard from.
     fileprivate var behindMilliseconds: Int64? {
-        health == "alive" ? lagMilliseconds ?? silentMilliseconds : silentMilliseconds
+        health == "alive" || isStalled ? lagMilliseconds ?? silentMilliseconds : silentMilliseconds
     }
 }
 

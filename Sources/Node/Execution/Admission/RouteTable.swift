@@ -226,10 +226,10 @@ public final class RouteTable {
         for handover in handovers {
             switch handover.stage {
             case .draining:
-                // The requests at a silent node may not end before its link does.
+                // The requests at a silent or stalled node may not end before its link does.
                 guard let link = link(to: handover.from),
                     handover.isTrial || !isInUse(link, handover.partitions)
-                        || view[handover.from]?.isResponsive != true,
+                        || view[handover.from]?.isFailing != false,
                     let index = handovers.firstIndex(where: { $0.id == handover.id })
                 else { continue }
                 handovers[index].stage = .askingVersions(untilMilliseconds: now + Self.stageMillisecondsMax)
@@ -269,7 +269,7 @@ public final class RouteTable {
         let kept = keepable(in: handover)
         let given = handover.partitions.subtracting(kept)
         let isPatient =
-            now < handover.startMilliseconds + Self.repeatMillisecondsMax && view[handover.from]?.isResponsive == true
+            now < handover.startMilliseconds + Self.repeatMillisecondsMax && view[handover.from]?.isFailing == false
         // A home that is stopping sends its last writes before it exits, and the end of its link bounds this wait.
         if isPatient || stopping.contains(handover.from), !faults.contains(.acceptsLaggingHome) {
             lastHandover += 1

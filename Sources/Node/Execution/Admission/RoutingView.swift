@@ -13,6 +13,8 @@ public struct RoutingView: Equatable {
         public var unconfirmed: PartitionSet
         /// The holder has sent a heartbeat lately.
         public var isResponsive = true
+        /// See `PeerCondition.stalled`.
+        public var isStalled = false
         public var takesWrites = true
         /// See `FreshnessCheck`.
         public var isBehind = false
@@ -30,9 +32,13 @@ public struct RoutingView: Equatable {
             hasSlowClock = holding.hasSlowClock
         }
 
+        /// Requests to it may never end.
+        public var isFailing: Bool { !isResponsive || isStalled }
+
         /// Orders holders by their fitness to be a home; 0 is best. Stale answers are worse than rejected writes.
         var trouble: Int {
-            (isResponsive ? 0 : 8) + (isBehind ? 4 : 0) + (takesWrites ? 0 : 2) + (hasSlowClock ? 1 : 0)
+            (isResponsive ? 0 : 16) + (isBehind ? 8 : 0) + (isStalled ? 4 : 0) + (takesWrites ? 0 : 2)
+                + (hasSlowClock ? 1 : 0)
         }
     }
 
@@ -67,11 +73,13 @@ public struct RoutingView: Equatable {
         var holders = [Holder(node: node.id, holdings.own)]
         // After a pause, a loop may run before the peer thread has noticed it.
         holders[0].isBehind = report.freshness != .current || now >= report.expiryMilliseconds
+        holders[0].isStalled = report.isStalled
         for peer in peers {
             let id = peer.node
             guard let holding = holdings.peers[id], !holders.contains(where: { $0.node == id }) else { continue }
             var holder = Holder(node: id, holding)
             holder.isResponsive = (peer.silentMilliseconds ?? .max) < ClusterReport.Peer.silentMillisecondsMax
+            holder.isStalled = peer.isStalled
             if peer.region != region {
                 holder.distance = 1 + Int((roundTrips[peer.region] ?? 1 << 30) / Self.distanceStepMilliseconds)
             }
@@ -83,7 +91,7 @@ public struct RoutingView: Equatable {
         aliveNodes = peers.filter { $0.health.isEmpty || $0.health == PeerCondition.alive.name }.map(\.node)
     }
 
-    subscript(node: UInt8) -> Holder? { holders.first { $0.node == node } }
+    public subscript(node: UInt8) -> Holder? { holders.first { $0.node == node } }
 
     /// The other nodes of this region, with the partitions that they hold.
     public var neighbours: [UInt8: PartitionSet] {
@@ -92,7 +100,8 @@ public struct RoutingView: Equatable {
     }
 
     /// For each partition the first planned holder that takes clients, else another of the region, else one of the
-    /// nearest region; 0 if there is none. A holder that is silent, is behind, rejects writes or has a slow clock comes after all others.
+    /// nearest region; 0 if there is none. A holder that is silent, behind or stalled, rejects writes or has a slow clock
+    /// comes after all others.
     /// One that is behind is not chosen while the link to a better holder may be about to open.
     func homes(isLinked: (UInt8) -> Bool) -> [UInt8] {
         guard isSpread else { return Array(repeating: own, count: Slots.partitionCount) }

@@ -17,7 +17,7 @@ public struct ClusterReport: Sendable {
         public var entrance: Entrance?
         /// "member", "joining", "left" or "expelled".
         public var membership = ""
-        /// "alive", "unreachable from here", "suspect" or "dead".
+        /// "alive", "stalled", "stopped", "unreachable from here", "suspect" or "dead".
         public var health = ""
         /// The state of each link: "up", "connecting", "syncing" or "down".
         public var outgoing = "down"
@@ -63,8 +63,11 @@ public struct ClusterReport: Sendable {
 
         /// The peer's client address, while it answers.
         public var reachableEntrance: Entrance? {
-            isPresent && outgoing == "up" && (silentMilliseconds ?? .max) < Self.silentMillisecondsMax ? entrance : nil
+            isPresent && !isStalled && outgoing == "up" && (silentMilliseconds ?? .max) < Self.silentMillisecondsMax
+                ? entrance : nil
         }
+
+        public var isStalled: Bool { health == "stalled" }
 
         /// Both links are up.
         public var isLinked: Bool { outgoing == "up" && incoming == "up" }
@@ -78,6 +81,8 @@ public struct ClusterReport: Sendable {
         case current
     }
 
+    /// The node's disk is stuck, or was a moment ago, and a peer can do its work.
+    public var isStalled = false
     public var freshness = Freshness.current
     /// Without a newer report by this monotonic time, the process was paused, and peers may have taken its clients.
     public var expiryMilliseconds = Int64.max

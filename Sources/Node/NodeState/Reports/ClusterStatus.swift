@@ -13,6 +13,10 @@ public struct ClusterStatus: ~Copyable, Sendable {
     public let holdings = HoldingDirectory()
     /// Client writes wait until this monotonic time; see `WriteThrottle`.
     public let throttledUntilMilliseconds = Atomic<Int64>(0)
+    /// A2.DEBUG PEERPORT.
+    public let refusesPeers = Atomic<Bool>(false)
+    /// Rises at least twice a second while the log works; 0 without a log.
+    public let logStepCount = Atomic<UInt64>(0)
 
     public func withLock<Result: Sendable>(_ body: (inout ClusterReport) -> Result) -> Result {
         report.withLock { body(&$0) }

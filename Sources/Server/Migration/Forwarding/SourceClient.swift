@@ -32,6 +32,8 @@ final class SourceClient {
     /// Since when the round has found no working link, and when it may try again.
     private var patienceStartMilliseconds: Int64 = 0
     private var retryMilliseconds: Int64 = 0
+    /// Links that owe replies at this time are given up.
+    private(set) var deadlineMilliseconds = Int64.max
     private var observer = WorkloadObserver()
     private var reader = BodyReader()
     private var random: SeededRandom
@@ -80,6 +82,13 @@ final class SourceClient {
             sessions = sessions.filter { $0.value.link.failure == nil }
             return
         }
+        if now >= deadlineMilliseconds {
+            probe("the source misses the deadline of a command")
+            for session in sessions.values where session.link.isAwaitingReplies {
+                session.link.close(because: "\(session.link.endpoint) does not answer")
+            }
+            deadlineMilliseconds = .max
+        }
         if case .sent(let calls) = stage {
             let mustEnd = batch.mayBlock && (batch.interruption != nil || migration.stance != .forwards)
             guard haveRepliesArrived(unblocks: mustEnd, of: batch, now: now) else { return }
@@ -88,6 +97,7 @@ final class SourceClient {
             guard takeStreamEnds(of: call, batch) else { return }
         }
         stage = .waiting
+        deadlineMilliseconds = .max
         if batch.firstPending != nil, batch.interruption == nil {
             if !migration.diverts(batch.context.database) {
                 batch.routeAgain(batch.pendingPieces)
@@ -103,6 +113,7 @@ final class SourceClient {
             }
         }
         stage = .idle
+        deadlineMilliseconds = .max
         reports.append(.roundEnded)
     }
 
@@ -139,8 +150,11 @@ final class SourceClient {
                     [Array("XREVRANGE".utf8), calls[0].commands[0][end.key]] + [[UInt8]](words: "+", "-", "COUNT", "1"))
             }
             stage = .findingStreamEnds(calls[0])
+            deadlineMilliseconds = now + node.remoteReplyMillisecondsMax
         } else {
             send(calls, of: batch)
+            let wait = batch.mayBlock ? min(calls[0].timeoutMilliseconds, 1 << 60) : 0
+            deadlineMilliseconds = batch.mayBlock && wait == 0 ? .max : now + wait + node.remoteReplyMillisecondsMax
         }
         for shard in primaries.indices { sessions[shard]?.link.flush() }
     }
@@ -291,8 +305,8 @@ final class SourceClient {
 
 extension CommandError {
     fileprivate static let brokenWrite = CommandError.fixed(
-        "UNCERTAIN The connection to the Redis server that is being moved has broken; the write may or may not take effect"
+        "UNCERTAIN The connection to the Redis server that is being moved has broken or timed out; the write may or may not take effect"
     )
     fileprivate static let brokenRead = CommandError.fixed(
-        "TRYAGAIN The connection to the Redis server that is being moved has broken")
+        "TRYAGAIN The connection to the Redis server that is being moved has broken or timed out")
 }

@@ -25,6 +25,8 @@ public final class SourceDestination: RemoteDestination {
     /// The ids of the clients with an event, and of those that wait for the next tick. 0 is the unblocker.
     private var due: [UInt64] = []
     private var ticking: Set<UInt64> = []
+    /// A lower bound on the deadlines of the clients.
+    private var nextDeadlineMilliseconds = Int64.max
 
     /// The poller's tokens for its links begin here, above those of the links to other nodes.
     public static var firstToken: UInt64 { 3 << 62 }
@@ -89,7 +91,11 @@ public final class SourceDestination: RemoteDestination {
     public func step(_ poller: borrowing Poller, now: Int64) {
         if now >= nextTickMilliseconds {
             due += exchange(&ticking, with: []).sorted()
-            nextTickMilliseconds = .max
+            if now >= nextDeadlineMilliseconds {
+                due += clients.filter { $0.value.deadlineMilliseconds < .max }.keys.sorted()
+                nextDeadlineMilliseconds = .max
+            }
+            nextTickMilliseconds = nextDeadlineMilliseconds
         }
         for id in exchange(&due, with: []) {
             if id == 0 { unblocker.transfer(poller, token: Self.firstToken) }
@@ -102,6 +108,8 @@ public final class SourceDestination: RemoteDestination {
         if let client = clients[id] {
             client.advance(in: migration, primaries: primaries, now: now)
             for each in exchange(&client.reports, with: []) { report(each, of: client.remote) }
+            nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, client.deadlineMilliseconds)
+            nextTickMilliseconds = min(nextTickMilliseconds, nextDeadlineMilliseconds)
             if client.needsTicks { ticking.insert(id) }
             if client.isIdle, migration.stance == .serves { clients[id] = nil }
         }

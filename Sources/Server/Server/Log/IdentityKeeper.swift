@@ -35,6 +35,8 @@ final class IdentityKeeper: @unchecked Sendable {
     let isCopy: Bool
     /// A copy stays marked as one until no peer has more of its writes than it does.
     private var isAtHome: Bool
+    /// It has a lock of its own, so that the peer thread does not wait for a write of the file.
+    private let newResumePoints = Guarded<[HandshakeFacts.ResumePoint]?>(nil)
     private var lastResumePoints: [HandshakeFacts.ResumePoint]?
     private var leaseLength = LeaseLength()
     /// The last trusted lead of the wall clock over the monotonic clock.
@@ -139,8 +141,10 @@ final class IdentityKeeper: @unchecked Sendable {
 
     /// The points are persisted with the next write; `onceSynced` ones with the mark of a clean stop.
     func note(_ points: [HandshakeFacts.ResumePoint], onceSynced: Bool) {
-        lock.withLock { _ in
-            if onceSynced { lastResumePoints = points } else { kept.resumePoints = points }
+        if onceSynced {
+            lock.withLock { _ in lastResumePoints = points }
+        } else {
+            newResumePoints.withLock { $0 = points }
         }
     }
 
@@ -188,6 +192,7 @@ final class IdentityKeeper: @unchecked Sendable {
     /// Needs the lock. Also records the file's location, by which a copy is detected.
     private func write(_ body: (inout Identity) -> Void) throws(StorageError) {
         var identity = file.identity
+        if let points = newResumePoints.withLock({ $0.take() }) { kept.resumePoints = points }
         body(&identity)
         if isAtHome { kept.home = file.home }
         identity.members = kept.encoded

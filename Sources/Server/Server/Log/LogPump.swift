@@ -308,6 +308,7 @@ final class LogPump: @unchecked Sendable {
         writtenPosition = position
         lastWriteMilliseconds = now
         counts.batches &+= 1
+        shared.node.cluster.logStepCount.wrappingAdd(1, ordering: .relaxed)
         control.endPosition.store(writer.endPosition, ordering: .releasing)
         control.buffer.note(LogPlace(backlog: writtenPosition, log: writer.endPosition))
         // Reject further writes as soon as the last segment is in use.

@@ -92,6 +92,7 @@ final class LogThread {
             control.keeper.noteRenewal(tookMilliseconds: SystemClock.monotonicMilliseconds - now)
         }
         if !isEnding { watchDisk(now) }
+        shared.node.cluster.logStepCount.wrappingAdd(1, ordering: .relaxed)
         return rest
     }
 

@@ -32,6 +32,8 @@ protocol PeerMachine: ~Copyable {
     func noteSent(link: Int, byteCount: Int, _ now: Moment)
     /// A link is not read for now, because the log is behind.
     func notePausedForLog(link: Int)
+    /// Whether input from this link could make the thread wait for a disk that has stopped.
+    func wouldWaitForDisk(link: Int) -> Bool
     /// The size of the unsent answers to a peer's requests. While it is too large, the peer is not read.
     func waitingByteCount(link: Int) -> Int
     mutating func takeActions() -> [PeerAction]
@@ -60,6 +62,7 @@ extension PeerMachine where Self: ~Copyable {
     func deliveryDelayMilliseconds(link: Int) -> Int { 0 }
     func noteSent(link: Int, byteCount: Int, _ now: Moment) {}
     func notePausedForLog(link: Int) {}
+    func wouldWaitForDisk(link: Int) -> Bool { false }
     func waitingByteCount(link: Int) -> Int { output(link: link)?.pointee.count ?? 0 }
     var hasAllOwnWrites: Bool { true }
     func hasHandedOver(_ now: Moment) -> Bool { true }

@@ -1,8 +1,10 @@
 /// Establishes links: dials a peer's addresses in turn, and accepts on the peer port.
 import A2Base
 import A2Membership
+import A2NodeState
 import A2OS
 import A2PeerWire
+import A2Replication
 import A2TLS
 import Synchronization
 
@@ -103,12 +105,15 @@ extension PeerThread where Machine: ~Copyable {
         open(socket)
         switch dial.purpose {
         case .link(let target): beginLink(on: socket, target: target, address: address)
-        case .tunnel(let tunnel):
-            detach(socket)
-            tunnel.sockets.append(socket)
-            tunnels = tunnels ?? (try? TunnelThread.start())
-            tunnels?.post(.tunnel(tunnel))
+        case .tunnel(let tunnel): complete(tunnel, with: socket)
         }
+    }
+
+    private func complete(_ tunnel: Tunnel, with socket: PeerSocket) {
+        detach(socket)
+        tunnel.sockets.append(socket)
+        tunnels = tunnels ?? (try? TunnelThread.start())
+        tunnels?.post(.tunnel(tunnel))
     }
 
     private func beginLink(on socket: PeerSocket, target: Int, address: String) {
@@ -127,15 +132,29 @@ extension PeerThread where Machine: ~Copyable {
         beginLink(on: socket, target: target, address: "")
     }
 
-    func serveTunnel(_ link: Int, unsent: [UInt8], to address: PeerAddress, between nodes: [UInt8]) {
-        guard let socket = sockets[link], socket.isOpen else { return }
-        detach(socket)
+    func serveTunnel(_ link: Int, unsent: [UInt8], to end: TunnelEnd, between nodes: [UInt8]) {
         var answer = ByteBuffer()
         answer.append(unsent)
         // So few bytes fit into any new connection.
-        guard socket.send(&answer) == unsent.count else { return }
+        guard let socket = sockets[link], socket.isOpen, socket.send(&answer) == unsent.count else {
+            if case .link(let other) = end { close(other) }
+            return close(link)
+        }
         socket.tls = nil
-        dial(address, for: .tunnel(Tunnel(between: nodes, from: socket)))
+        switch end {
+        case .address(let address):
+            detach(socket)
+            dial(address, for: .tunnel(Tunnel(between: nodes, from: socket)))
+        case .link(let number):
+            detach(socket)
+            guard let other = sockets[number], other.isOpen else { return }
+            other.tls = nil
+            other.mayHaveInput = true
+            complete(Tunnel(between: nodes, from: socket), with: other)
+        case .thisNode:
+            socket.handshake = .awaitsFirstBytes
+            machine.accepted(link: link, from: socket.address, socket: Socket.localAddress(socket.descriptor), now)
+        }
     }
 
     private func open(_ socket: PeerSocket) {
@@ -197,6 +216,10 @@ extension PeerThread where Machine: ~Copyable {
                 let isOrdinary = [Errno.wouldBlock, Errno.connectionAborted].contains(Int(descriptor))
                 if !isOrdinary { rest(SystemError(operation: "accept", errno: -descriptor)) }
                 return
+            }
+            if shared.node.cluster.refusesPeers.load(ordering: .relaxed) {
+                Socket.close(descriptor)
+                continue
             }
             if options.secret.isEmpty, shared.limits.hasPassword {
                 refuse(Socket.peerAddress(descriptor), PeerOptions.Access.unguarded.text)

@@ -52,7 +52,7 @@ extension PeerThread where Machine: ~Copyable {
     private func updatePause(_ socket: PeerSocket) {
         let waiting = machine.waitingByteCount(link: socket.link)
         let bound = socket.isPaused ? options.bufferBytes / 2 : options.bufferBytes
-        let isLogBehind = shared.isLogBehind
+        let isLogBehind = shared.isLogBehind || machine.wouldWaitForDisk(link: socket.link)
         socket.isPaused = waiting > bound || socket.delayed.count > bound || isLogBehind
         if isLogBehind { machine.notePausedForLog(link: socket.link) }
     }

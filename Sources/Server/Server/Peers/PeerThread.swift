@@ -188,8 +188,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 switch action {
                 case .dial(let target, let address): if phase == .running { dial(address, for: .link(target: target)) }
                 case .enterTunnel(let link, let target): enterTunnel(link, target: target)
-                case .serveTunnel(let link, let unsent, let address, let nodes):
-                    serveTunnel(link, unsent: unsent, to: address, between: nodes)
+                case .serveTunnel(let link, let unsent, let end, let nodes):
+                    serveTunnel(link, unsent: unsent, to: end, between: nodes)
                 case .close(let link): close(link)
                 case .readLog(let link, let read): readLog(link, read)
                 case .endLogRead(let link): serving?.end(link: link)

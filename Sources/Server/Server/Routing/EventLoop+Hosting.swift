@@ -79,7 +79,7 @@ extension EventLoop {
         if connection.pointee.isSuspended { return }
         if connection.reply.pointee.hasOverflowed { connection.pointee.closesAfterReply = true }
         let needsDisk = executor.context.pointee.quotas.needsDisk || connection.pointee.spendingPosition > 0
-        guard sockets.syncsBeforeReply || needsDisk || sockets.exceedsLogSpace else {
+        guard sockets.syncsBeforeReply || needsDisk || sockets.exceedsLogSpace, client.session.hasStartedItems else {
             return routing.hosted.post(.reply(client.session.finish()), to: client.key)
         }
         // The loop resumes a backpressured connection once it may send its output.
@@ -105,14 +105,16 @@ extension EventLoop {
 
     func updateWait(of client: HostedClient) { if !routing.noteWait(of: client) { cancelHosted(client) } }
 
-    /// WAIT reports its count. For a blocking command, the origin learns that it has not run.
+    /// WAIT reports its count. For a blocking command, or one that is held back, the origin learns that it has not run.
     func cancelHosted(_ client: HostedClient, _ ending: ForwardedReply.Ending = .finished) {
         if client.phase != .awaitingDisk { client.phase = .cancelled }
-        guard case .keys(let waiter) = client.connection.pointee.suspension else {
+        switch client.connection.pointee.suspension {
+        case .keys(let waiter): guard withdraw(waiter) else { return }
+        case .admission: break
+        default:
             cancelWait(of: client.connection, .timeout)
             return
         }
-        guard withdraw(waiter) else { return }
         client.session.stop(ending)
         resume(client.connection)
     }

@@ -194,7 +194,9 @@ public enum OptionTable {
             summary: "This node's share of the copies, relative to the other nodes of its region. 0 empties the node."),
         OptionRow(
             .replaceAfter, section: "placement", kind: .integer(natural), defaultText: "900", changeable: true,
-            summary: "Seconds after which the partitions of a dead node are copied to other nodes. 0 never copies them."
+            summary:
+                "Seconds after which other nodes take the partitions and the votes of a dead or stalled node. With 0 "
+                + "they never do."
         ),
         OptionRow(
             .redirect, section: "placement", kind: .flag, defaultText: "no", changeable: true,

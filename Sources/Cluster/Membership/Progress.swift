@@ -1,0 +1,65 @@
+/// Whether a node that is running also gets its work done. All times are milliseconds of the monotonic clock.
+///
+/// A node is *stuck* while its log makes no progress, which it reports itself, or while it is heard but acknowledges
+/// nothing. The failure detector calls it *stalled* only if other nodes do better, and then for a time of `Probation`.
+
+/// How long a node may take to answer, or its disk to finish one step.
+let stuckMillisecondsMin: Int64 = 2000
+
+/// Keeps a verdict in force after its last evidence. Each relapse doubles that time, so that it does not flap.
+struct Probation: Sendable {
+    private var endMilliseconds: Int64?
+    private var lengthMilliseconds: Int64 = 0
+
+    private static let lengthMillisecondsMin: Int64 = 5000
+    private static let lengthMillisecondsMax: Int64 = 80_000
+    private static let relapseMillisecondsMax: Int64 = 20_000
+
+    func isActive(_ present: Int64) -> Bool { present < (endMilliseconds ?? .min) }
+
+    mutating func extend(_ present: Int64) {
+        if !isActive(present) {
+            let isRelapse = endMilliseconds.map { present - $0 < Self.relapseMillisecondsMax } ?? false
+            lengthMilliseconds =
+                isRelapse ? min(2 * lengthMilliseconds, Self.lengthMillisecondsMax) : Self.lengthMillisecondsMin
+        }
+        endMilliseconds = present + lengthMilliseconds
+    }
+}
+
+struct PeerProgress: Sendable {
+    var probation = Probation()
+    /// For how long the peer has been heard since a heartbeat that it has not answered; nil if there is none.
+    private var unansweredMilliseconds: Int64?
+    private var stuckDiskUntilMilliseconds = Int64.min
+
+    /// A node repeats the report of its stuck disk twice a second.
+    private static let reportMillisecondsMax: Int64 = 1500
+
+    mutating func expectAnswer() { unansweredMilliseconds = unansweredMilliseconds ?? 0 }
+
+    mutating func noteAnswer() { unansweredMilliseconds = nil }
+
+    mutating func noteHeard(milliseconds: Int64) { unansweredMilliseconds? += milliseconds }
+
+    mutating func noteStuckDisk(_ present: Int64) { stuckDiskUntilMilliseconds = present + Self.reportMillisecondsMax }
+
+    func hasStuckDisk(_ present: Int64) -> Bool { present < stuckDiskUntilMilliseconds }
+
+    func isStuck(_ present: Int64, roundTrip: RoundTrip) -> Bool {
+        hasStuckDisk(present)
+            || (unansweredMilliseconds ?? 0) > stuckMillisecondsMin + min(roundTrip.milliseconds, stuckMillisecondsMin)
+    }
+}
+
+/// The progress of this node's own log.
+struct DiskProgress: Sendable {
+    var probation = Probation()
+    /// The steps that the log has finished; 0 without a log.
+    var stepCount: UInt64 = 0 { didSet { if stepCount != oldValue { idleMilliseconds = 0 } } }
+    var idleMilliseconds: Int64 = 0
+
+    /// Even an idle log makes two steps a second.
+    var isLate: Bool { stepCount > 0 && idleMilliseconds > 700 }
+    var isStuck: Bool { stepCount > 0 && idleMilliseconds > stuckMillisecondsMin }
+}

@@ -1,0 +1,107 @@
+/// Links to a member that can dial but cannot be dialled, such as one behind NAT.
+///
+/// That member keeps a few authenticated connections open to each peer whose link is missing: its *offers*. On an offer
+/// the peer asks for a tunnel, with the member as both helper and destination. The member answers, and then starts afresh
+/// on the connection as if it had accepted it. So the roles, the handshake and the encryption are those of any link.
+///
+/// An offer is a request for a tunnel to its own sender, which release 0.10 answers by closing the connection.
+import A2Base
+import A2Membership
+import A2PeerWire
+
+struct Offers {
+    enum Role: Equatable {
+        case made(to: UInt8)
+        case received(from: UInt8)
+    }
+
+    /// By node id, when that member may get the next offer. Only those that need offers have an entry.
+    var dueMilliseconds: [UInt8: Int64] = [:]
+    var dialling: Set<UInt8> = []
+    /// The requests that wait for an offer, the oldest first.
+    var requests: [(request: Tunnels.Request, deadlineMilliseconds: Int64)] = []
+
+    /// Added to a node id, it gives the dial target of an offer.
+    static let targetOffset = 1 << 21
+    /// For each peer. Like any connection without a handshake, an offer is closed after a few seconds.
+    static let openCountMax = 2
+
+    static func node(ofTarget target: Int) -> UInt8? { UInt8(exactly: target - targetOffset) }
+}
+
+extension PeerNetwork {
+    func maintainOffers(_ now: Moment) {
+        let former = exchange(&offers.dueMilliseconds, with: [:])
+        for link in upstreams where link.helper == nil {
+            guard let peer = link.peer, let index = link.target, needsOffers(peer, link, now) else { continue }
+            let due = former[peer.node] ?? now.monotonicMilliseconds + settings.timing.tunnelMilliseconds
+            offers.dueMilliseconds[peer.node] = due
+            guard now.monotonicMilliseconds >= due,
+                links.count(where: { $0.offer == .made(to: peer.node) }) < Offers.openCountMax,
+                offers.dialling.insert(peer.node).inserted
+            else { continue }
+            actions.append(.dial(target: Offers.targetOffset + Int(peer.node), address: targets[index].address))
+        }
+        for link in links where !link.isClosing {
+            if case .received(let node) = link.offer { useIfWanted(link, from: node) }
+        }
+        while let (request, deadline) = offers.requests.first, deadline <= now.monotonicMilliseconds {
+            offers.requests.removeFirst()
+            abandon(request, now)
+        }
+    }
+
+    private func needsOffers(_ peer: PeerIdentity, _ upstream: PeerLink, _ now: Moment) -> Bool {
+        guard let link = downstream(from: peer.replica), link.helper != nodeID else { return true }
+        return !link.wasPausedForLog
+            && link.heardMilliseconds < upstream.heardMilliseconds - 2 * settings.timing.detector.probeMilliseconds
+    }
+
+    /// The peer has closed the offer at once, or could not be dialled.
+    func delayOffers(to node: UInt8, _ now: Moment) {
+        offers.dueMilliseconds[node]? = now.monotonicMilliseconds + settings.timing.tunnelMilliseconds
+    }
+
+    func receiveOffer(from node: UInt8, _ link: PeerLink) {
+        guard link.handshake.awaitsHello, link.offer == nil else { return close(link) }
+        link.offer = .received(from: node)
+        useIfWanted(link, from: node)
+    }
+
+    private func useIfWanted(_ link: PeerLink, from node: UInt8) {
+        if let target = targetLackingLink(to: node) {
+            use(link, for: Tunnels.Request(target: target, helper: node, destination: node))
+        } else if let index = offers.requests.firstIndex(where: { $0.request.helper == node }) {
+            use(link, for: offers.requests.remove(at: index).request)
+        }
+    }
+
+    /// Nil if the ordinary link to the member works, or is being opened on another offer.
+    private func targetLackingLink(to node: UInt8) -> Int? {
+        let oldest = now.monotonicMilliseconds - settings.timing.detector.suspectMilliseconds
+        guard !upstreams.contains(where: { $0.peer?.node == node && $0.heardMilliseconds > oldest }),
+            let address = downstreams.first(where: { $0.peer?.node == node })?.peer?.address,
+            let index = targets.firstIndex(where: { $0.address == address }),
+            case let target = Tunnels.targetOffset + index,
+            !links.contains(where: {
+                $0.tunnelRequest?.helper == node && $0.tunnelRequest?.target == target
+                    || $0.target == index && $0.helper == node && $0.peer == nil
+            })
+        else { return nil }
+        return target
+    }
+
+    func awaitOffer(for request: Tunnels.Request, _ now: Moment) {
+        if let link = links.last(where: { $0.offer == .received(from: request.helper) && !$0.isClosing }) {
+            return use(link, for: request)
+        }
+        offers.requests.append((request, now.monotonicMilliseconds + settings.timing.handshakeMilliseconds))
+    }
+
+    private func use(_ offer: PeerLink, for request: Tunnels.Request) {
+        probe("a link uses a connection that its acceptor has opened")
+        offer.offer = nil
+        offer.tunnelRequest = request
+        greetDirect(request.helper, destination: request.destination, on: offer)
+    }
+}

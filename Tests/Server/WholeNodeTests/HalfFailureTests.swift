@@ -1,0 +1,185 @@
+/// Nodes that fail by halves, or stop in order, as the clients of the other nodes see them.
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2TestSupport
+import Testing
+
+extension SimulatedCluster {
+    /// Runs `body` while clients write to many partitions through these nodes. Returns the time from the start to the
+    /// end of the last call that failed or took a second.
+    fileprivate func outageMilliseconds(at ids: [Int], _ body: () -> Void) -> Int64 {
+        let start = nowMilliseconds
+        var end = start
+        var isRunning = true
+        let threads = (ids + ids + ids).map { id in
+            concurrently { [self] in
+                let client = client(id)
+                while isRunning {
+                    let sent = nowMilliseconds
+                    let prefix = layout.hasKeyspace ? pick(["", Layout.strongPrefix]) : ""
+                    let reply = client.call("INCR \(prefix)key:\(random(below: 50))")
+                    if reply.isError || nowMilliseconds - sent >= 1000 { end = nowMilliseconds }
+                    pass(milliseconds: 40)
+                }
+            }
+        }
+        body()
+        isRunning = false
+        for join in threads { join() }
+        return end - start
+    }
+
+    fileprivate func expectRecovery(at ids: [Int], _ body: () -> Void) {
+        let outage = outageMilliseconds(at: ids, body)
+        note("the outage took \(outage) ms")
+        expect(outage <= 5000, "the clients of healthy nodes suffer for \(outage) ms")
+    }
+
+    fileprivate func voterNodes(at id: Int) -> [Int64] {
+        (ask(self[id], "A2.KEYSPACE INFO s")["voters"]?.elements ?? []).compactMap { $0["node"]?.integer }.sorted()
+    }
+}
+
+@Suite(.longRunning, .needsDebugBuild) struct HalfFailureTests {
+    @Test(
+        "A hung disk costs the other nodes' clients five seconds, and its node is not ready",
+        arguments: [("local", "everysec"), ("local", "always"), ("quorum", "everysec"), ("reachable", "always")])
+    func hungDisk(consistency: String, fsync: String) {
+        simulate(Layout(copies: 3, fsync: fsync, consistency: consistency, hasKeyspace: true)) { cluster in
+            cluster.expectRecovery(at: [1, 2]) {
+                cluster[3].machine.stalledPath = "/"
+                cluster.pass(milliseconds: 9000)
+                cluster.expect("A2.READY", at: 1, gives: "OK")
+                if fsync != "always" { cluster.expect("A2.READY", at: 3, gives: "ERR The disk") }
+                cluster[3].machine.stalledPath = nil
+                cluster.awaitReady([cluster[3]])
+                cluster.pass(milliseconds: 2000)
+            }
+            cluster.awaitAgreement()
+        }
+    }
+
+    @Test("Stuck disks everywhere demote no node") func allDisks() {
+        simulate(Layout(fsync: "everysec")) { cluster in
+            for node in cluster.nodes { cluster.ask(node, "INCR count") }
+            for node in cluster.nodes { node.machine.stalledPath = "/" }
+            cluster.pass(milliseconds: 14_000)
+            for node in cluster.nodes { cluster.expect("A2.READY", at: node.id, gives: "OK") }
+        }
+    }
+
+    @Test("A node that cannot be dialled stays a full member", arguments: ["local", "reachable"])
+    func undialable(consistency: String) {
+        simulate(Layout(copies: 3, consistency: consistency, hasKeyspace: true, hasSecret: true)) { cluster in
+            cluster.expectRecovery(at: [1, 2, 3]) { cluster.inject(.undialable, node: 3, milliseconds: 12_000) }
+            cluster.awaitAgreement()
+        }
+    }
+
+    @Test("Two nodes behind NAT join, and reach each other through a third") func edgeNodes() {
+        simulate(Layout(regions: [1], copies: 2, options: ["threads=2"])) { cluster in
+            cluster.ask(cluster[1], "SET before 1")
+            for node in [cluster.addNode(inRegion: 0), cluster.addNode(inRegion: 0)] {
+                for other in 1...3 where other != node.id {
+                    cluster.network.path(from: other, to: node.id).dialBans += 1
+                }
+                cluster.start(node)
+                if node.id == 3 { cluster.awaitReady(cluster.nodes) }
+            }
+            cluster.awaitPlacement()
+            cluster.pass(milliseconds: 3000)
+            let outage = cluster.outageMilliseconds(at: [1, 2, 3]) { cluster.pass(milliseconds: 7000) }
+            cluster.expect(outage == 0, "a client fails after \(outage) ms")
+            cluster.expect("GET before", at: 3, gives: "1")
+            cluster.awaitAgreement()
+        }
+    }
+
+    @Test("No node waits for one that has stopped in order", arguments: [3, nil])
+    func orderlyStop(copies: Int?) {
+        simulate(Layout(copies: copies, consistency: "reachable")) { cluster in
+            let outage = cluster.outageMilliseconds(at: [1, 2]) {
+                cluster.restart(cluster[3]) { cluster.pass(milliseconds: 4000) }
+            }
+            cluster.expect(outage == 0, "a client fails or waits after \(outage) ms")
+        }
+    }
+
+    @Test("A command that its only home holds back ends at its deadline, and does not run later") func deadline() {
+        simulate(Layout(regions: [2], copies: 1)) { cluster in
+            cluster.ask(cluster[2], "CLIENT PAUSE 24000 WRITE")
+            let client = cluster.client(1)
+            let writes = (0..<10).map { "INCR key:\($0)".words }
+            let replies = client.run(writes)
+            cluster.expect(replies.contains { $0.errorText?.hasPrefix("UNCERTAIN") == true }, "no write has timed out")
+            cluster.pass(milliseconds: 5000)
+            let expected = replies.map { $0.isError ? Int64(1) : 2 }
+            cluster.expect(client.run(writes).map(\.integer) == expected, "a late reply or write has slipped in")
+        }
+    }
+
+    @Test("Busy keyspaces overlap their syncs") func sharedSyncs() {
+        simulate(Layout(regions: [1])) { cluster in
+            for number in 0..<12 { cluster.ask(cluster[1], "A2.KEYSPACE CREATE k\(number) PREFIX k\(number):") }
+            func milliseconds(keyspaces: Int) -> Int64 {
+                cluster.milliseconds {
+                    let threads = (0..<12).map { number in
+                        cluster.concurrently {
+                            for _ in 0..<10 { cluster.ask(cluster[1], "INCR k\(number % keyspaces):n") }
+                        }
+                    }
+                    for join in threads { join() }
+                }
+            }
+            _ = milliseconds(keyspaces: 12)
+            cluster[1].machine.slowSync = ("/", 30_000)
+            let one = milliseconds(keyspaces: 1)
+            let many = milliseconds(keyspaces: 12)
+            cluster.expect(many <= 2 * one, "one keyspace takes \(one) ms, and twelve take \(many) ms")
+        }
+    }
+
+    @Test("A keyspace outlives the loss of its voters one by one, unless they were named", arguments: [false, true])
+    func lostVoters(areNamed: Bool) {
+        simulate(Layout(regions: [5], hasKeyspace: true, options: ["replace-after=2"])) { cluster in
+            let first = cluster.voterNodes(at: 1)
+            if areNamed {
+                cluster.ask(cluster[1], "A2.KEYSPACE VOTERS s " + first.map { "\($0)" }.joined(separator: " "))
+            }
+            for (count, lost) in first.prefix(areNamed ? 1 : 2).enumerated() {
+                cluster.expect("INCR s:count", at: Int(lost), gives: "\(count + 1)")
+                cluster[Int(lost)].process?.losePower()
+                cluster.pass(milliseconds: 15_000)
+                let voters = cluster.voterNodes(at: Int(first[2]))
+                cluster.expect(voters.count == 3 && voters.contains(lost) == areNamed, "the voters are \(voters)")
+            }
+            cluster.expect("GET s:count", at: Int(first[2]), gives: areNamed ? "1" : "2")
+        }
+    }
+
+    @Test("After the cuts of two links have ended, all nodes answer alike") func homesReunite() {
+        simulate(Layout(copies: 2, fsync: "everysec")) { cluster in
+            let keys = (0..<60).map { "key:\($0)" }
+            func write(_ value: String) {
+                let threads = cluster.nodes.map { node in
+                    cluster.concurrently {
+                        cluster.client(node.id).run(keys.map { ["SET", $0, "\(value)\(node.id)"] })
+                    }
+                }
+                cluster.pass(milliseconds: cluster.pick([500, 4000, 9000]))
+                if value == "second" { for join in threads { join() } }
+            }
+            cluster.cutting(cluster.paths(cluster[1], cluster[2])) {
+                write("first")
+                cluster.cutting(cluster.paths(cluster[2], cluster[3])) { write("second") }
+                cluster.pass(milliseconds: cluster.pick([0, 3000]))
+            }
+            cluster.awaitPlacement()
+            cluster.wait(milliseconds: 4000) {
+                let answers = cluster.nodes.map { cluster.ask($0, keys.map { ["GET", $0] }).map(\.text) }
+                return Set(answers).count == 1 ? nil : "the nodes answer differently"
+            }
+        }
+    }
+}
