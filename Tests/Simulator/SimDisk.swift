@@ -121,6 +121,8 @@ public final class SimDisk: Disk {
             if opening == .creating { throw StorageError.system("create", path, errno: StorageError.exists) }
             node = existing
             if opening == .replacing, !node.current.isEmpty { change(node, .length(0)) }
+        } else if opening == .reading, directories.contains(path) {
+            node = Node()
         } else {
             guard opening != .reading, opening != .writing, directories.contains(Self.parent(path)) else {
                 throw StorageError.system("open", path, errno: StorageError.noEntry)

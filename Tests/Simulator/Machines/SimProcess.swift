@@ -81,7 +81,8 @@ public final class SimProcess: SystemCalls {
     /// How often each thread has run.
     public var wakeUps: [(thread: String, count: Int)] { threads.map { ($0.name, $0.waitCount) } }
 
-    /// The most work that a thread has done without a look at its poller; see `countVisit`.
+    /// The most work that a thread has done without a look at its poller, beyond what its input explains;
+    /// see `countVisit`.
     public func visitsInLongestTurn(ofThread name: String) -> Int {
         threads.filter { $0.name == name }.map(\.visitsInLongestTurn).max() ?? 0
     }
@@ -263,7 +264,9 @@ public final class SimProcess: SystemCalls {
     }
 
     public func receive(_ descriptor: Int32, into bytes: UnsafeMutableRawPointer, count: Int, consumes: Bool) -> Int {
-        socket(descriptor)?.receive(into: bytes, count: count, consumes: consumes) ?? Int(-EBADF)
+        let received = socket(descriptor)?.receive(into: bytes, count: count, consumes: consumes) ?? Int(-EBADF)
+        scheduler.current.excuse(inputBytes: max(received, 0))
+        return received
     }
 
     public func send(_ descriptor: Int32, parts: [UnsafeRawBufferPointer]) -> Int {

@@ -153,4 +153,7 @@ final class SimThread {
     }
 
     func destroy() { if let fiber = fiber.take() { a2_fiber_destroy(fiber) } }
+
+    /// Work in proportion to the input is bounded, because a thread reads only so much in one turn.
+    func excuse(inputBytes: Int) { visitsInTurn -= inputBytes / 2 }
 }

@@ -109,27 +109,36 @@ extension SimulatedCluster {
         }
     }
 
-    /// Stops some node at some probe while `isArmed`, and lets the fault happen there.
+    /// Stops some node at some probe while `isArmed`, and lets the fault happen there. A crash may strike again at other
+    /// probes, such as those of the recovery and the resync that follow it.
     func strike(with fault: Fault, milliseconds: Int, while isArmed: () -> Bool) {
         var hitsLeft: [String: Int] = [:]
-        var caught: (node: SimulatedNode, process: SimProcess)?
-        onProbe = { [self] node, name in
-            guard node.isMember, !node.isAskedToStop, let process = node.process else { return }
-            let left = hitsLeft[name] ?? pick([0, random(below: 8), random(below: 256), .max, .max])
-            hitsLeft[name] = left - 1
-            guard left == 0 else { return }
-            note("\(fault) of node \(node.id) at the probe \"\(name)\"")
+        var aftermaths: [() -> Void] = []
+        for _ in 0..<([.kill, .powerLoss].contains(fault) ? pick([1, 5]) : 1) {
+            var caught: (node: SimulatedNode, process: SimProcess)?
+            onProbe = { [self] node, name in
+                guard node.isMember, !node.isAskedToStop, let process = node.process else { return }
+                let left = hitsLeft[name] ?? pick([0, random(below: 8), random(below: 256), .max, .max])
+                hitsLeft[name] = left - 1
+                guard left == 0 else { return }
+                note("\(fault) of node \(node.id) at the probe \"\(name)\"")
+                onProbe = nil
+                caught = (node, process)
+                process.setPaused(true)
+                process.sleep(microseconds: 0)
+            }
+            while caught == nil, isArmed() { pass(milliseconds: 5) }
             onProbe = nil
-            caught = (node, process)
-            process.setPaused(true)
-            process.sleep(microseconds: 0)
+            guard let (node, process) = caught, process.state == .running else { break }
+            aftermaths.append(concurrently { [self] in strike(node, process, with: fault, milliseconds: milliseconds) })
         }
-        while caught == nil, isArmed() { pass(milliseconds: 5) }
-        onProbe = nil
-        guard let (node, process) = caught, process.state == .running else { return }
+        for join in aftermaths { join() }
+    }
+
+    private func strike(_ node: SimulatedNode, _ process: SimProcess, with fault: Fault, milliseconds: Int) {
         disturbing(.widespread, stopped: [node]) {
             // Another incident may be working on the node, so it must never find the process missing.
-            if [.kill, .powerLoss].contains(fault), node.isMember, !node.isAskedToStop {
+            if [.kill, .powerLoss].contains(fault), node.isMember, !node.isAskedToStop, process.state == .running {
                 end(node, losesPower: fault == .powerLoss)
                 start(node)
             }
@@ -304,7 +313,8 @@ extension SimulatedCluster {
         let other = pick(members.filter { $0 !== node })
         let affected = Array(paths(node, other).prefix(pick([1, 2])))
         note("the other end is node \(other.id), in \(affected.count) directions")
-        disturbing(.widespread) {
+        // The ends of a slow, lossy or narrow link serve their own clients at its pace.
+        disturbing(.singleNode, isolated: [node, other]) {
             switch fault {
             case .brokenLink: cutting(affected) { pass(milliseconds: milliseconds) }
             case .slowLink:
@@ -336,7 +346,7 @@ extension SimulatedCluster {
 
     private func banDials(to node: SimulatedNode, milliseconds: Int) {
         let others = nodes.filter { $0 !== node }
-        disturbing(.widespread) {
+        disturbing(.singleNode, isolated: [node]) {
             for other in others {
                 network.path(from: other.id, to: node.id).dialBans += 1
                 network.resetConnections(between: other.id, and: node.id)
@@ -346,12 +356,12 @@ extension SimulatedCluster {
         }
     }
 
-    /// A node that still sends heartbeats stays a home and an owner, so the clients of all nodes may suffer.
     private func disturbMachine(of node: SimulatedNode, with fault: Fault, milliseconds: Int) {
         let machine = node.machine
         let offset = machine.wallOffsetMilliseconds
         // Of two nodes that disagree, the one whose clock is ahead stops writing.
-        disturbing(.widespread, stopped: fault == .clockBehind && members.count < 3 ? members : [node]) {
+        let severity: Guarantees.Severity = Fault.clocks.contains(fault) ? .widespread : .singleNode
+        disturbing(severity, stopped: fault == .clockBehind && members.count < 3 ? members : [node]) {
             switch fault {
             case .stalledDisk: machine.stalledPath = "/"
             case .slowDisk: machine.slowSync = ("/", pick([100_000, 1_500_000]))

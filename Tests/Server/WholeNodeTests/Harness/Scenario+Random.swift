@@ -31,6 +31,11 @@ extension Scenario {
         if has(.rotation) { layout.hasSecret = true }
         if has(.undo) { layout.options.append("snapshot-keep-hours=24") }
         drawClients(&dice)
+        if Fault.clocks.contains(where: has), layout.hasKeyspace, layout.regions.reduce(0, +) > 2,
+            !clients.contains(.leases)
+        {
+            clients.append(.leases)
+        }
         // Busy clients of many workloads would make one run cost as much as ten others.
         if clients.count * layout.regions.reduce(0, +) > 12 { thinkMilliseconds = 300 }
     }
@@ -87,6 +92,16 @@ extension Scenario {
                 if dice.chance(percent: strikePercent) {
                     let milliseconds = dice.pick(Incident.usualMilliseconds)
                     group.append(Incident(dice.pick(Fault.strikes), at: .probe, milliseconds: milliseconds))
+                }
+            }
+            // A wrong clock does its harm when its node takes over from another.
+            if let clock = group.first(where: { Fault.clocks.contains($0.fault) }), case .node(let id) = clock.target,
+                dice.chance(percent: 60)
+            {
+                group = [Incident(clock.fault, at: clock.target, milliseconds: 15_000)]
+                for other in ids.filter({ $0 != id }).prefix(dice.pick([1, 2])) {
+                    group.append(
+                        Incident(dice.pick([.kill, .pause, .isolation]), at: .node(other), milliseconds: 3000))
                 }
             }
             faults.append(group)

@@ -9,7 +9,7 @@ extension SimulatedCluster {
     /// Fails the run unless a fault explains why an operation that began at `start` has failed.
     private func excuse(_ output: String, since start: Int64) {
         expect(
-            lostCount > 0 || layout.evictionPolicy != nil
+            lostCount > 0 || layout.evictionPolicy != nil || hasConversions && output.contains("is being converted")
                 || guarantees.allowsFailure(of: .converted, at: 0, during: start...nowMilliseconds),
             "an operation fails without a fault: \(output)")
     }
@@ -18,7 +18,7 @@ extension SimulatedCluster {
     func flush(at node: SimulatedNode) {
         let client = client(node.id)
         client.setup = [["SELECT", "7"]]
-        for round in 0..<pick([1, 16]) {
+        for round in 0..<(layout.hasSmallLimits && layout.evictionPolicy == nil ? 40 : 1) {
             client.run([["MSET"] + (0..<500).flatMap { ["flushed:\(round).\($0)", "v"] }])
         }
         pass(milliseconds: pick([0, 1000]))
