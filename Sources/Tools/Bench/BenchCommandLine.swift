@@ -351,7 +351,8 @@ private let benchChaosFlags: [CommandFlag] = [
     CommandFlag(
         "faults", value: "NAME,...|none", section: "Faults",
         "The faults to choose from: kill (SIGKILL), pause (SIGSTOP), cut (a network partition), slow (delayed "
-            + "links), disk (a full disk), memory (the nodes with a tier spill all they can, and refuse writes), "
+            + "links), hang (a disk that does not sync), deaf (a node that cannot be dialled), "
+            + "disk (a full disk), memory (the nodes with a tier spill all they can, and refuse writes), "
             + "clock (a step of up to ten seconds), join, leave, and lose (a member "
             + "stops for good in the last part of the run, and is not removed). Default: all."),
     CommandFlag(

@@ -161,6 +161,8 @@ struct PeerCommandsTests {
             ("A2.DEBUG CORRUPT", "-ERR wrong number of arguments for 'a2.debug|corrupt' command"),
             ("A2.DEBUG CLOCK 3600001", "-ERR the shift must be between -3600000 and 3600000 milliseconds"),
             ("A2.DEBUG DISK EMPTY", "-ERR syntax error"),
+            ("A2.DEBUG HANG -1", "-ERR the time must be between 0 and 3600000 milliseconds"),
+            ("A2.DEBUG PEERPORT AJAR", "-ERR syntax error"),
             ("A2.UPGRADE 0", "-ERR a format level is between 1 and 200"),
             ("A2.DEBUG NOPE", "-ERR unknown subcommand 'NOPE'. Try A2.DEBUG HELP."),
         ])

@@ -1,8 +1,12 @@
 /// The `Disk` that uses the real file system.
 import A2Base
 import A2OS
+import Synchronization
 
 public struct SystemDisk: Disk, Sendable {
+    /// A2.DEBUG HANG: no sync of this process ends before this monotonic time.
+    public static let hangEndMilliseconds = Atomic<Int64>(0)
+
     public init() {}
 
     public func makeDirectory(_ path: String, permissions: UInt32) throws(StorageError) {
@@ -79,6 +83,11 @@ public struct SystemDisk: Disk, Sendable {
 
     @inline(__always)
     public func sync(_ file: DiskFile, path: String) throws(StorageError) {
+        while case let end = Self.hangEndMilliseconds.load(ordering: .relaxed), end > 0,
+            SystemClock.monotonicMilliseconds < end
+        {
+            MachineFacts.pause(milliseconds: 20)
+        }
         try check(RawFile.sync(file.number), "sync", path)
     }
 

@@ -9,6 +9,7 @@ import A2NodeState
 import A2Options
 import A2PeerWire
 import A2RESP
+import Synchronization
 
 private let steeringFlags: CommandFlags = [.admin, .noScript, .noMulti, .loading, .stale]
 
@@ -86,6 +87,17 @@ let peerCommands: [Command] = [
                 summary: "Makes the data directory behave as on a full disk, where no file can grow, or ends that.",
                 since: "0.9.0", group: "a2", conflict: "affects only this node, until it restarts",
                 handler: simulateDisk),
+            Command(
+                name: "HANG", arity: 3, impact: .endangers("injects a fault, for tests"),
+                flags: steeringFlags.union(.protected), arguments: "milliseconds",
+                summary: "Makes the syncs of the data directory hang for that long, up to an hour.",
+                since: "0.11.0", group: "a2", conflict: "affects only this node, until it restarts", handler: hangDisk),
+            Command(
+                name: "PEERPORT", arity: 3, impact: .endangers("injects a fault, for tests"),
+                flags: steeringFlags.union(.protected), arguments: "<CLOSED | OPEN>",
+                summary: "Makes the peer port refuse new connections, as a firewall would, or ends that.",
+                since: "0.11.0", group: "a2", conflict: "affects only this node, until it restarts",
+                handler: closePeerPort),
             Command(
                 name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
                 summary: "Lists the subcommands with their arguments.", since: "0.9.0", group: "a2",
@@ -305,6 +317,24 @@ private func simulateDisk(_ call: inout Invocation) throws(CommandError) {
 }
 
 @Sendable
+private func hangDisk(_ call: inout Invocation) throws(CommandError) {
+    let milliseconds = try call.arguments.integer(2)
+    guard 0...delayMillisecondsMax ~= milliseconds else {
+        throw .fixed("ERR the time must be between 0 and 3600000 milliseconds")
+    }
+    call.node.process.hangDisk(milliseconds)
+    call.reply.ok()
+}
+
+@Sendable
+private func closePeerPort(_ call: inout Invocation) throws(CommandError) {
+    let isClosed = call.arguments.isWord(2, "closed")
+    guard isClosed || call.arguments.isWord(2, "open") else { throw .syntax }
+    call.node.cluster.refusesPeers.store(isClosed, ordering: .relaxed)
+    call.reply.ok()
+}
+
+@Sendable
 private func debugHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
         "CLOCK milliseconds",
@@ -314,5 +344,9 @@ private func debugHelp(_ call: inout Invocation) throws(CommandError) {
         "    The next round of anti-entropy finds the difference; A2.SYNC starts one.",
         "DISK <FULL | FREE>",
         "    Makes the data directory behave as on a full disk, or ends that.",
+        "HANG milliseconds",
+        "    Makes the syncs of the data directory hang for that long.",
+        "PEERPORT <CLOSED | OPEN>",
+        "    Makes the peer port refuse new connections, or ends that.",
     ])
 }

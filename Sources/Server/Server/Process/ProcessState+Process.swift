@@ -6,6 +6,7 @@ import A2NodeState
 import A2OS
 import A2Options
 import A2PeerWire
+import A2Storage
 import A2TLS
 import Synchronization
 
@@ -111,6 +112,7 @@ extension ProcessInterface {
         nanosecondsPerTick = Double(TickScale().nanoseconds(ticks)) / Double(ticks)
         shiftWallClock = { SimulatedFaults.shiftWallClock(milliseconds: $0) }
         simulateDisk = { SimulatedFaults.setDisk(isFull: $0) }
+        hangDisk = { SystemDisk.hangEndMilliseconds.store(SystemClock.monotonicMilliseconds + $0, ordering: .relaxed) }
         secretBytes = { Entropy.bytes($0) }
         readFile = { (path) throws(ValueError) in
             do throws(SystemError) { return try Files.read(path) } catch { throw ValueError(error.description) }

@@ -4,6 +4,10 @@ enum ChaosFault: String, CaseIterable, Sendable {
     case kill, pause, cut, slow, disk, clock, join, leave
     /// The nodes with a tier get so little memory that they spill all they can, and refuse writes.
     case memory
+    /// The syncs of a node hang, while it keeps sending heartbeats.
+    case hang
+    /// A node can dial its peers, but cannot be dialled.
+    case deaf
     /// A member stops for good, and is not removed.
     case lose
 }

@@ -32,6 +32,8 @@ final class ChaosSchedule {
     /// A node rejects writes once clocks differ by a minute, and then needs an operator.
     private static let clockStepMillisecondsMax = 10_000
 
+    private static let hangMilliseconds: Int64 = 8000
+
     private static let roundsAfterLossMin = 3
 
     init(_ cluster: ChaosCluster, faults: [ChaosFault], seed: UInt64, show: @escaping (String) -> Void) {
@@ -68,11 +70,11 @@ final class ChaosSchedule {
             if fault == .join || fault == .leave { try changeMembership(fault) } else { chosen.insert(fault) }
         }
         // A node that is killed or paused takes no commands, so those faults begin last and end first.
-        let order: [ChaosFault] = [.disk, .memory, .clock, .slow, .cut, .pause, .kill]
+        let order: [ChaosFault] = [.disk, .memory, .clock, .deaf, .slow, .cut, .hang, .pause, .kill]
         let round = order.filter(chosen.contains).map { (fault: $0, victims: victims(of: $0)) }
         for member in round.filter({ $0.fault == .kill }).flatMap(\.victims) { try cluster.checkCounters(of: member) }
         for (fault, victims) in round { try begin(fault, victims) }
-        if round.count == 1, case let (fault, victims) = round[0], [.kill, .pause, .cut].contains(fault),
+        if round.count == 1, case let (fault, victims) = round[0], [.kill, .pause, .cut, .hang, .deaf].contains(fault),
             victims.count == 1,
             cluster.isRedundant(victims[0]), random.below(2) == 0
         {
@@ -120,7 +122,7 @@ final class ChaosSchedule {
         let roll = random.below(12)
         let one = members[random.below(members.count)]
         let region = cluster.members(inRegion: cluster.slots[one.slot].region)
-        let isRegional = roll < 4 && region.count < members.count && fault != .disk
+        let isRegional = roll < 4 && region.count < members.count && fault != .disk && fault != .hang
         return fault == .kill && roll == 0 ? members : isRegional ? region : [one]
     }
 
@@ -134,6 +136,14 @@ final class ChaosSchedule {
         case .cut:
             note(fault, victims)
             try setLinks(of: victims, ["BLOCK"])
+        case .deaf:
+            note(fault, victims)
+            for member in victims { try cluster.ask(member, [["A2.DEBUG", "PEERPORT", "CLOSED"]]) }
+            for state in ["BLOCK", "UP"] { try setLinks(of: victims, [state]) }
+        case .hang:
+            note(fault, victims)
+            // The reply itself may wait for the disk, and so may a command that would end the fault.
+            _ = cluster.session(victims[0]).run("A2.DEBUG", "HANG", "\(Self.hangMilliseconds)")
         case .slow:
             let milliseconds = 50 + random.below(950)
             note(fault, victims, "\(milliseconds) ms each way")
@@ -152,6 +162,10 @@ final class ChaosSchedule {
         switch fault {
         case .kill: for member in victims { try cluster.start(member) }
         case .pause: for member in victims { cluster.processes.resume(member.id) }
+        case .deaf: for member in victims { try cluster.ask(member, [["A2.DEBUG", "PEERPORT", "OPEN"]]) }
+        case .hang:
+            let start = events.last { $0.fault == .hang }?.startMilliseconds ?? 0
+            try cluster.pause(milliseconds: Int(start + Self.hangMilliseconds - elapsedMilliseconds))
         case .cut, .slow: try setLinks(of: victims, ["UP"])
         case .clock: for member in victims { try cluster.ask(member, [["A2.DEBUG", "CLOCK", "0"]]) }
         case .disk: for member in victims { try cluster.ask(member, [["A2.DEBUG", "DISK", "FREE"]]) }
