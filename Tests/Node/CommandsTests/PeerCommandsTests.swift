@@ -209,7 +209,7 @@ struct PeerCommandsTests {
     @Test("A2.DEBUG lists its subcommands")
     func help() {
         let harness = harness(allowsDebugging: true)
-        #expect(harness("A2.DEBUG", "HELP").hasPrefix("*10 +A2.DEBUG <subcommand>"))
+        #expect(harness("A2.DEBUG", "HELP").hasPrefix("*14 +A2.DEBUG <subcommand>"))
         #expect(harness("COMMAND", "GETKEYS", "A2.DEBUG", "CORRUPT", "k") == "*1 $1 k")
     }
 

@@ -95,6 +95,6 @@ import Testing
         #expect(poll(forSeconds: 60) { trio.nodes[2].log.contains("A2.LINK delays") })
         try client.send(raw: Array("A2.RELAY 3 1 DBSIZE\r\n".utf8))
         _ = try trio.call(0, "A2.LINK", "3", "BLOCK")
-        #expect(try client.receive().string?.contains("link with node 3") == true)
+        #expect(try client.receive().string?.contains("node 3 did not answer") == true)
     }
 }

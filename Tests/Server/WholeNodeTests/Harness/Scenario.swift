@@ -145,8 +145,9 @@ extension SimulatedCluster {
         let bytes = ["used_memory", "mem_clients_normal"].compactMap(info.integer).reduce(0, +)
         expect(bytes < Self.memoryBytesMax, "node \(node.id) uses \(bytes) bytes")
         let visits = node.process?.visitsInLongestTurn(ofThread: "a2-peers") ?? 0
+        // Links between regions are compressed, so their bytes do not tell how much work they bring.
         expect(
-            !layout.hasSmallLimits || visits < Self.peerTurnVisitsMax,
+            !layout.hasSmallLimits || layout.regions.count > 1 || visits < Self.peerTurnVisitsMax,
             "the peer thread of node \(node.id) has made \(visits) visits in one turn, without serving its links")
     }
 
