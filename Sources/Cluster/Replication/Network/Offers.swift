@@ -33,7 +33,7 @@ extension PeerNetwork {
     func maintainOffers(_ now: Moment) {
         let former = exchange(&offers.dueMilliseconds, with: [:])
         for link in upstreams where link.helper == nil {
-            guard let peer = link.peer, let index = link.target, needsOffers(peer, link, now) else { continue }
+            guard let peer = link.peer, let index = link.target, needsOffers(peer) else { continue }
             let due = former[peer.node] ?? now.monotonicMilliseconds + settings.timing.tunnelMilliseconds
             offers.dueMilliseconds[peer.node] = due
             guard now.monotonicMilliseconds >= due,
@@ -51,10 +51,9 @@ extension PeerNetwork {
         }
     }
 
-    private func needsOffers(_ peer: PeerIdentity, _ upstream: PeerLink, _ now: Moment) -> Bool {
-        guard let link = downstream(from: peer.replica), link.helper != nodeID else { return true }
-        return !link.wasPausedForLog
-            && link.heardMilliseconds < upstream.heardMilliseconds - 2 * settings.timing.detector.probeMilliseconds
+    /// A link that is merely slow is kept, because its replacement would have to start the stream over.
+    private func needsOffers(_ peer: PeerIdentity) -> Bool {
+        downstream(from: peer.replica).map { $0.helper == nodeID } ?? true
     }
 
     /// The peer has closed the offer at once, or could not be dialled.
@@ -76,10 +75,9 @@ extension PeerNetwork {
         }
     }
 
-    /// Nil if the ordinary link to the member works, or is being opened on another offer.
+    /// Nil if the ordinary link to the member is open, or is being opened on another offer.
     private func targetLackingLink(to node: UInt8) -> Int? {
-        let oldest = now.monotonicMilliseconds - settings.timing.detector.suspectMilliseconds
-        guard !upstreams.contains(where: { $0.peer?.node == node && $0.heardMilliseconds > oldest }),
+        guard !upstreams.contains(where: { $0.peer?.node == node }),
             let address = downstreams.first(where: { $0.peer?.node == node })?.peer?.address,
             let index = targets.firstIndex(where: { $0.address == address }),
             case let target = Tunnels.targetOffset + index,
