@@ -49,4 +49,21 @@ import Testing
             }
         }
     }
+
+    @Test("A query that meets the end of a conversion sees every document once") func queryDuringConversion() {
+        simulate(Layout(regions: [1, 1, 1], hasKeyspace: true)) { cluster in
+            cluster.ask(cluster[1], "FT.CREATE all SCHEMA n NUMERIC")
+            for key in ["a", "s:a", "v:a"] { cluster.ask(cluster[1], "HSET \(key) n 1") }
+            cluster.pass(milliseconds: 500)
+            var isConverting = true
+            let readers = [2, 3].map { id in
+                cluster.concurrently {
+                    while isConverting { cluster.expect("FT.SEARCH all * LIMIT 0 0", at: id, gives: "3") }
+                }
+            }
+            for line in ["ADOPT v PREFIX v: FORCE", "RELEASE v"] { cluster.ask(cluster[1], "A2.KEYSPACE " + line) }
+            isConverting = false
+            for join in readers { join() }
+        }
+    }
 }

@@ -54,6 +54,8 @@ struct ClientConnection: ~Copyable {
     var lastActiveMilliseconds: Int64
     var lastCommand: Command.Reference?
     var commandCount = 0
+    /// The generation of the keyspaces when they were last asked for their parts of a command.
+    var gatheredGeneration: UInt64 = 0
     /// Since when the pending output has exceeded the soft limit; 0 while it does not.
     var overSoftLimitSinceMilliseconds: Int64 = 0
     private(set) var suspension: Suspension?

@@ -122,6 +122,7 @@ extension EventLoop {
             if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
             scheduler.suspend(connection, for: .admission)
         case (.gather(let keyspaces), let command?):
+            connection.pointee.gatheredGeneration = node.cluster.keyspaces.generation
             routing.remote.gather(command, arguments, in: keyspaces, from: connection.caller)
             routing.sendBatch(of: connection)
         default: return false
@@ -143,6 +144,13 @@ extension EventLoop {
         if isRepeated {
             loop.isScriptOverdue = false
         } else {
+            // A conversion may have moved keys since the keyspaces replied, so a read asks them again.
+            if connection.session.pointee.strong.gathered != nil, command?.pointee.flags.mayWrite == false,
+                connection.pointee.gatheredGeneration != node.cluster.keyspaces.generation
+            {
+                probe("a read asks the keyspaces again after they have changed")
+                connection.session.pointee.strong.gathered = nil
+            }
             loop.refusal = connection.pointee.refusal.take()
             if loop.refusal != nil { node.memory.countRefusedWrite() }
             spread.describe(in: &loop)

@@ -167,7 +167,8 @@ extension SimulatedCluster {
             severity: severity, stoppedNodes: stopped.map(\.id), isolatedNodes: isolated.map(\.id))
         let copies = (stopped + isolated).map { min(layout.copies ?? .max, neighbourCount($0)) }.min() ?? .max
         if copies < 2 { disturbance.unprotected.append(.spread) }
-        if copies < 3 { disturbance.unprotected.append(.quorum) }
+        // With full copies, a lost member still counts towards the size of a quorum.
+        if copies < 3 + (layout.copies == nil ? lostCount : 0) { disturbance.unprotected.append(.quorum) }
         if members.count < 3 || lostCount > 0 { disturbance.unprotected.append(.strong) }
         disturbance.startMilliseconds = nowMilliseconds
         let index = guarantees.disturbances.count
