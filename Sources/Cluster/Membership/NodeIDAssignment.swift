@@ -1,8 +1,8 @@
 /// Node ids for joiners that have no --node-id.
 ///
-/// A member promises an id to one name only, and a new id needs the promise of every member. The joiner asks the member
-/// with the lowest id first, so that two joiners do not each collect half of the promises. A name that is in the member
-/// table gets its id back without a promise, until the cluster has finished with it.
+/// A member promises an id to one name only, and a new id needs the promise of every member that can be dialled. The
+/// joiner asks the member with the lowest id first, so that two joiners do not each collect half of the promises. A name
+/// that is in the member table gets its id back without a promise, until the cluster has finished with it.
 import A2Base
 import A2PeerWire
 

@@ -96,6 +96,29 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A new node gets its id although a member cannot be dialled") func joinBesideEdgeNode() {
+        simulate(Layout(regions: [1])) { cluster in
+            for name in ["edge", "third"] {
+                let node = cluster.addNode(inRegion: 0)
+                node.name = name
+                for other in [1, 3] { cluster.network.path(from: other, to: 2).dialBans += 1 }
+                cluster.start(node)
+                cluster.awaitReady(cluster.nodes)
+            }
+            cluster.awaitPlacement()
+        }
+    }
+
+    @Test("A stalled node refuses a reachable read, because the writers leave it out") func stalledReader() {
+        simulate(Layout(fsync: "everysec", consistency: "reachable")) { cluster in
+            cluster.expect("SET key old", at: 1, gives: "OK")
+            cluster[3].machine.stalledPath = "/"
+            cluster.pass(milliseconds: 7000)
+            cluster.expect("SET key new", at: 1, gives: "OK")
+            cluster.expect("GET key", at: 3, gives: "NOQUORUM")
+        }
+    }
+
     @Test("No node waits for one that has stopped in order", arguments: [3, nil])
     func orderlyStop(copies: Int?) {
         simulate(Layout(copies: copies, consistency: "reachable")) { cluster in

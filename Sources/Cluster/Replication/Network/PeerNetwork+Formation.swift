@@ -91,6 +91,13 @@ extension PeerNetwork {
         var own = Introduction(
             identity, phase, clusterID: formation.clusterID, ticket: formation.ticket, nodeID: nodeID)
         own.holders = nodeIDs.holders(members)
+        // A joiner cannot ask a member that nobody can dial, so it only learns that the id is taken. Any joiner that
+        // does reach that member has to ask this node too, or the helper, so two joiners still meet at one member.
+        for (index, holder) in own.holders.enumerated()
+        where holder.address != nil && upstreams.contains(where: { $0.peer?.node == holder.nodeID && $0.helper != nil })
+        {
+            own.holders[index].claim = .former
+        }
         return own
     }
 

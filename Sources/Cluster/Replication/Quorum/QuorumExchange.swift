@@ -119,7 +119,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
             if round.purpose == .quorum {
                 return poll.electorate.admits(polls.tally(poll, of: partition), writes: writes)
             }
-            return isLate || poll.asked.allSatisfy { poll.hasCaughtUp(with: $0) || !isAlive($0) }
+            // The writers may have left this node out, as stalled, so a read must not settle for its own copy.
+            return isLate && command.writes || poll.asked.allSatisfy { poll.hasCaughtUp(with: $0) || !isAlive($0) }
         }
         func mayAdmit(_ partition: Int) -> Bool {
             round.purpose == .reachable
