@@ -81,7 +81,7 @@ public struct BodyReader: ~Copyable {
 }
 
 extension BodyReader {
-    /// What the receiver has to do for an item.
+    /// The receiver's action for an item.
     public enum Step {
         case refuse(CommandError)
         case run

@@ -1,4 +1,4 @@
-/// What the arguments of a call say about the data that it needs, before its handler has read them.
+/// The data that a call needs, as derived from its arguments before its handler runs.
 import A2Base
 import A2Keyspace
 import A2NodeState

@@ -86,7 +86,7 @@ extension SpreadRule {
     }
 }
 
-/// What becomes of a command while its database is forwarded to the Redis server that is being migrated.
+/// The treatment of a command while its database is forwarded to the Redis server that is being migrated.
 public enum SourceRule {
     case unaffected
     /// The command reads this cluster's copy, which has only CRDT keys.

@@ -100,7 +100,7 @@ final class MigrationKeyspaces {
     }
 }
 
-/// What a migration demands of a keyspace's conversion on this node.
+/// The conditions that a migration sets for a keyspace's conversion on this node.
 public enum ConversionTerms: Equatable {
     case none, refused
     /// The conversion reports when it has copied its keys, and freezes only when it may.
