@@ -118,6 +118,8 @@ extension SimulatedCluster {
             var caught: (node: SimulatedNode, process: SimProcess)?
             onProbe = { [self] node, name in
                 guard node.isMember, !node.isAskedToStop, let process = node.process else { return }
+                // A node that starts with its clock far ahead needs an operator: see Clocks in a2-limits(7).
+                if [.kill, .powerLoss].contains(fault), node.machine.wallOffsetMilliseconds > 60_000 { return }
                 let left = hitsLeft[name] ?? pick([0, random(below: 8), random(below: 256), .max, .max])
                 hitsLeft[name] = left - 1
                 guard left == 0 else { return }
