@@ -78,8 +78,8 @@ protocol ClientWorkload: AnyObject {
 extension SimulatedCluster {
     /// The keys of the workloads take a small part of this.
     private static let memoryBytesMax: Int64 = 8 << 20
-    /// With small limits, ordinary turns stay below 10,000, whatever the amount of data.
-    private static let peerTurnVisitsMax = 13_000
+    /// With small limits, ordinary turns stay below 17,000. A flush that is merged in one turn takes 50,000.
+    private static let peerTurnVisitsMax = 30_000
 
     private func workload(_ clients: Scenario.Clients) -> any ClientWorkload {
         switch clients {
