@@ -258,6 +258,37 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A conversion is aborted if its copier leaves", arguments: [adopt, release]) func departedCopier(line: String)
+    {
+        for faults in [[], StrongFaults.forgetsCopiers] {
+            // A new owner has no report of node 2, and the remaining member has nothing to copy.
+            var coordinator = ConversionCoordinator()
+            coordinator.faults = faults
+            var state = ConversionState()
+            state.attempt = line == adopt ? 0 : 1
+            state.phase = .frozen
+            state.copiers = Array(repeating: 2, count: Slots.partitionCount)
+            var report = ConversionReport(ConversionOrder())
+            report.order.attempt = state.attempt
+            report.stage = .done
+            _ = coordinator.take(report, from: 1, number: 1, state: &state, now: 0)
+            coordinator.review(&state, owner: 1, knownMembers: [1], now: 0)
+            #expect(!state.isUnderWay && state.failure.isEmpty == !faults.isEmpty)
+        }
+    }
+
+    @Test("The keys survive a RELEASE during which the owner leaves", arguments: [0, 40, 80, 160, 320])
+    func departedOwner(delayMilliseconds: Int) {
+        simulate(Layout(regions: [2, 1, 1])) { cluster in
+            for line in ["A2.KEYSPACE CREATE v PREFIX v:", "SET v:k kept"] { cluster.ask(cluster[1], line) }
+            let join = cluster.concurrently { cluster.client(3).call(release) }
+            cluster.pass(milliseconds: delayMilliseconds)
+            cluster.leave(cluster[1], losesPower: false)
+            join()
+            cluster.expect("GET v:k", at: 3, gives: "kept")
+        }
+    }
+
     @Test("The first report of a process aborts a copy that has begun", arguments: [[], StrongFaults.admitsLatecomers])
     func latecomer(faults: StrongFaults) {
         var coordinator = ConversionCoordinator()

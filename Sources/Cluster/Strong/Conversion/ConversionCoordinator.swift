@@ -71,6 +71,10 @@ public struct ConversionCoordinator {
         sinceMilliseconds = since
         let reported = faults.contains(.ignoresJoiners) ? [] : members.values.flatMap(\.report.members)
         let needed = Set(knownMembers + reported).sorted()
+        // The other members report that they are done without having copied anything.
+        if let former = state.copiers.first(where: { !needed.contains($0) }), !faults.contains(.forgetsCopiers) {
+            return abort(&state, because: "node \(former), which copies keys, is no longer a member; try again")
+        }
         hasAllReports = needed.allSatisfy { members[$0] != nil }
         func first(before stage: ConversionReport.Stage) -> UInt8? {
             needed.first { (members[$0]?.report.stage ?? .new) < stage }
