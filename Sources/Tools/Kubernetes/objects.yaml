@@ -1,6 +1,6 @@
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {name: {{ $name }}}
+metadata: {name: {{ $name }}, labels: { {{- $labels -}} }}
 spec:
   serviceName: {{ $name }}-peers
   replicas: {{ toJson .Values.size }}
@@ -10,10 +10,8 @@ spec:
   selector: {matchLabels: {app: {{ $name }}}}
   template:
     metadata:
-      labels: {app: {{ $name }}}
-{{- if .Values.monitoring.annotations }}
-      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9121"}
-{{- end }}
+      labels: { {{- $labels -}} }
+      annotations: {{ toJson $annotations }}
     spec:
       # Service links for a service named a2 would set A2_PORT.
       enableServiceLinks: false
@@ -21,6 +19,9 @@ spec:
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
       nodeSelector: {{ toJson .Values.nodeSelector }}
       tolerations: {{ toJson .Values.tolerations }}
+      affinity: {{ toJson .Values.affinity }}
+      priorityClassName: {{ toJson .Values.priorityClassName }}
+      serviceAccountName: {{ $name }}
       securityContext: {runAsNonRoot: true, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
       volumes:
         - {name: settings, configMap: {name: {{ $name }}}}
@@ -36,7 +37,6 @@ spec:
 {{- if .Values.zones }}
 {{- /* A pod cannot see the labels of its machine. Only the container zone gets the token that may read them. */}}
         - {name: api, projected: {sources: [{serviceAccountToken: {path: token}}, {configMap: {name: kube-root-ca.crt}}]}}
-      serviceAccountName: {{ $name }}
       initContainers:
         - name: zone
           image: {{ toJson .Values.image }}
@@ -90,7 +90,7 @@ spec:
 {{- end }}
 {{- if .Values.options }}
 {{- range $option, $value := .Values.options }}
-            - {name: A2_{{ $option | upper | replace "-" "_" }}, value: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }}}
+            - {name: A2_{{ $option | upper | replace "-" "_" }}, value: {{ include "a2.option" $value | quote }}}
 {{- end }}
 {{- end }}
 {{- if .Values.backups.to }}
@@ -98,7 +98,9 @@ spec:
             - {name: A2_BACKUP_EVERY_SECONDS, value: "{{ toJson .Values.backups.everySeconds }}"}
             - {name: A2_BACKUP_KEEP_SECONDS, value: "{{ toJson .Values.backups.keepSeconds }}"}
             - {name: A2_BACKUP_PUBLIC_KEY, value: {{ toJson .Values.backups.publicKey }}}
+{{- if .Values.backups.secretName }}
           envFrom: [{secretRef: {name: {{ toJson .Values.backups.secretName }}}}]
+{{- end }}
 {{- end }}
           resources: {{ toJson .Values.resources }}
           ports: [{name: clients, containerPort: 6379}, {name: http, containerPort: 9121}, {name: peers, containerPort: 16379}]
@@ -155,14 +157,14 @@ data:
         echo "$members" | grep -q '^NAME '
         case $(echo "$members" | grep "^{{ $name }}-$id ") in
         "") ;;
-        *" up "*) a2 cluster remove "{{ $name }}-$id" --yes "$@" ;;
+        *" up "*) a2 cluster remove "{{ $name }}-$id" --yes --keep-secrets "$@" ;;
         *) echo "{{ $name }}-$id is not up, so its last writes would be lost: start it, or remove it by hand"; exit 1 ;;
         esac
     done
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: {{ $name }}}
+metadata: {name: {{ $name }}, labels: { {{- $labels -}} }}
 spec:
   selector: {app: {{ $name }}}
   # A client reads its own writes while its connections go to one node.
@@ -216,11 +218,11 @@ spec:
   ports: [{name: peers, port: 16379}, {name: clients, port: 6379}]
 {{- end }}
 {{- end }}
-{{- if .Values.zones }}
 ---
 apiVersion: v1
 kind: ServiceAccount
-metadata: {name: {{ $name }}}
+metadata: {name: {{ $name }}, labels: { {{- $labels -}} }, annotations: {{ toJson .Values.serviceAccountAnnotations }}}
+{{- if .Values.zones }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -1,7 +1,12 @@
 {{- /* Checks what the schema cannot, and defines variables. A size with an unknown unit counts as 0. */}}
 {{- if gt (add .Values.firstNodeID .Values.size) 256 }}{{ fail "node ids end at 255" }}{{ end }}
+{{- if gt (int .Values.copies) (int .Values.size) }}{{ fail "copies cannot be more than size" }}{{ end }}
 {{- if and .Values.backups.to (not .Values.backups.publicKey) (not .Values.backups.unencrypted) }}
 {{- fail "backups.to needs backups.publicKey, which a2 backup key prints, or backups.unencrypted=true" }}
+{{- end }}
+{{- /* YAML reads yes and no as booleans. */}}
+{{- define "a2.option" }}
+{{- if kindIs "bool" . }}{{ ternary "yes" "no" . }}{{ else if kindIs "string" . }}{{ . }}{{ else }}{{ toJson . }}{{ end }}
 {{- end }}
 {{- define "a2.bytes" }}
 {{- $units := dict "" 1 "b" 1 "k" 1e3 "m" 1e6 "g" 1e9 "t" 1e12 }}
@@ -15,6 +20,11 @@
 {{- fail "storage.size must be at least four times storage.tierSize; see a2 help tier" }}
 {{- end }}
 {{- $name := .Release.Name }}
+{{- $labels := printf "app: %s, app.kubernetes.io/name: a2, app.kubernetes.io/instance: %s" $name $name }}
+{{- $annotations := deepCopy .Values.podAnnotations }}
+{{- if .Values.monitoring.annotations }}
+{{- $annotations = merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9121") }}
+{{- end }}
 {{- $podDomain := .Values.domain | default (printf "%s-peers.%s.svc" .Release.Name .Release.Namespace) }}
 {{- $ids := untilStep (int .Values.firstNodeID) (int (add .Values.firstNodeID .Values.size)) 1 }}
 {{- /* Three pods at most, so that a change of size restarts none. */}}

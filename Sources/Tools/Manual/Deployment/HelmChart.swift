@@ -55,6 +55,12 @@ public enum HelmChart {
         Value("options", "{}", optionsSchema, meaning: "Further options of a2 serve, such as fsync: always."),
         Value("nodeSelector", "{}", type("object"), meaning: "As in a pod."),
         Value("tolerations", "[]", type("array"), meaning: "As in a pod."),
+        Value("affinity", "{}", type("object"), meaning: "As in a pod."),
+        Value("priorityClassName", empty, type("string"), meaning: "As in a pod."),
+        Value("podAnnotations", "{}", type("object"), meaning: "Of each pod."),
+        Value(
+            "serviceAccountAnnotations", "{}", type("object"),
+            meaning: "For example the role with which the pods reach S3."),
         Value("maxUnavailable", "1", integer(0...255), meaning: "The disruption budget."),
         Value("storage.size", "10Gi", text(".+"), meaning: "Of each node's volume."),
         Value("storage.className", empty, type("string"), meaning: "Empty for the default class."),
@@ -82,7 +88,8 @@ public enum HelmChart {
             meaning: "Encrypts the backups, as a2 backup key prints it."),
         Value("backups.unencrypted", "false", type("boolean"), meaning: "Allows backups without a publicKey."),
         Value(
-            "backups.secretName", "a2-backups", text(".+"), meaning: "A secret with the AWS variables of a2-backup(1)."),
+            "backups.secretName", "a2-backups", type("string"),
+            meaning: "A secret with the AWS variables of a2-backup(1). Empty if the pods have a role."),
         Value(
             "monitoring.annotations", "true", type("boolean"),
             meaning: "Adds the prometheus.io annotations to the pods."),
