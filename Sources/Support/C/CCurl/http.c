@@ -67,8 +67,8 @@ static size_t receive(char *bytes, size_t size, size_t count, void *context) {
     return count;
 }
 
-void a2_http_begin(a2_http_client *client, const char *method, const char *url, const char *scope, const char *key_id,
-                   const char *secret, const char *ca_file) {
+void a2_http_begin(a2_http_client *client, const char *method, const char *url, const char *ca_file,
+                   bool bypasses_proxy) {
     CURL *handle = client->handle;
     easy_reset(handle);
     client->count = 0;
@@ -76,9 +76,7 @@ void a2_http_begin(a2_http_client *client, const char *method, const char *url, 
     easy_setopt(handle, CURLOPT_CUSTOMREQUEST, method);
     easy_setopt(handle, CURLOPT_URL, url);
     easy_setopt(handle, CURLOPT_PROTOCOLS_STR, "http,https");
-    easy_setopt(handle, CURLOPT_AWS_SIGV4, scope);
-    easy_setopt(handle, CURLOPT_USERNAME, key_id);
-    easy_setopt(handle, CURLOPT_PASSWORD, secret);
+    if (bypasses_proxy) easy_setopt(handle, CURLOPT_NOPROXY, "*");
     if (*ca_file != 0) easy_setopt(handle, CURLOPT_CAINFO, ca_file);
     easy_setopt(handle, CURLOPT_NOSIGNAL, 1L);
     easy_setopt(handle, CURLOPT_CONNECTTIMEOUT, 10L);
@@ -87,6 +85,12 @@ void a2_http_begin(a2_http_client *client, const char *method, const char *url, 
     easy_setopt(handle, CURLOPT_ERRORBUFFER, client->error);
     easy_setopt(handle, CURLOPT_WRITEFUNCTION, receive);
     easy_setopt(handle, CURLOPT_WRITEDATA, client);
+}
+
+void a2_http_sign(a2_http_client *client, const char *scope, const char *key_id, const char *secret) {
+    easy_setopt(client->handle, CURLOPT_AWS_SIGV4, scope);
+    easy_setopt(client->handle, CURLOPT_USERNAME, key_id);
+    easy_setopt(client->handle, CURLOPT_PASSWORD, secret);
 }
 
 void a2_http_add_header(a2_http_client *client, const char *line) {
