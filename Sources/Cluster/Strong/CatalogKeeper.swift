@@ -31,6 +31,7 @@ public final class CatalogKeeper {
         /// The protocol has been notified of this stage.
         var isPosted = false
         var hasWarned = false
+        var isRecovering = false
 
         init(sinceMilliseconds: Int64, generation: UInt64) {
             self.sinceMilliseconds = sinceMilliseconds
@@ -221,6 +222,11 @@ public final class CatalogKeeper {
             } else {
                 inputs.append(.drop(entry.id, keepsFolder: entry.isSuperseded))
             }
+        }
+        if entry.isOpen, entry.isRestored, !progress.isRecovering, node.memberNodes == [own] {
+            nextStepMilliseconds = min(nextStepMilliseconds, now + 100)
+            progress.isRecovering = mayWrite && routed.contains(entry.id)
+            if progress.isRecovering { submit(.recover(entry.id), ticket: 0, now: now) }
         }
         guard owesEdit, mayWrite else { return }
         let heard = KeyspaceCatalog.Field.heard.name(of: entry.id, node: own)

@@ -67,6 +67,9 @@ public final class KeyspaceState {
         partition.deallocate()
     }
 
+    /// Otherwise the CRDT keys under its prefix count.
+    public var holdsKeys: Bool { conversion.holdsKeys }
+
     var keyCount: Int { partition.pointee.count(database: definition.database) }
 
     var summary: KeyspaceSummary {

@@ -1,19 +1,25 @@
-/// The backups in a store: reading their indexes, unpacking them, and deleting those that have expired.
+/// The backups in a store: reading their indexes, checking and unpacking their objects, and deleting them.
 import A2Base
 import A2Storage
 
 public struct BackupCatalog {
     public private(set) var backups: [BackupIndex] = []
-    /// By the id of a backup, why its index cannot be used.
+    /// By the id of a backup, what is wrong with it. Its intact beginning, if any, is still among `backups`.
     public private(set) var damage: [String: String] = [:]
-    /// Full backups whose node stopped before it wrote their index.
+    /// Full backups whose node has not written their index.
     private var unfinished: [String] = []
+    private var ignored: Set<String> = []
     private let store: any ObjectStore
 
-    /// `clusterID` may be the beginning of an id.
-    public init(_ store: any ObjectStore, clusterID: String = "") throws {
+    /// `clusterID` may be the beginning of an id. The indexes in `known` no longer change, and are not read again.
+    public init(_ store: any ObjectStore, clusterID: String = "", known: [BackupIndex] = []) throws {
         self.store = store
-        for id in try Set(store.list("full") + store.list("index")).sorted() where id.hasPrefix(clusterID) {
+        let indexed = Set(try store.list("index"))
+        for id in try indexed.union(store.list("full")).sorted() where id.hasPrefix(clusterID) {
+            if indexed.contains(id), let index = known.first(where: { $0.id == id }) {
+                backups.append(index)
+                continue
+            }
             // The second shipment follows the first index, so it is looked for before the index is read again.
             var contents = id.hasSuffix(".tmp") ? nil : try store.read("index/\(id)", 0..<32 << 20)
             if contents == nil {
@@ -32,50 +38,137 @@ public struct BackupCatalog {
         }
     }
 
-    /// When a backup began, by its name.
-    public static func startUnixMilliseconds(of id: String) -> Int64? {
-        id.split(separator: "-").last.flatMap { Int64($0.prefix { $0 != "." }) }
+    public var allIDs: Set<String> { Set(backups.map(\.id) + damage.keys + unfinished) }
+
+    /// The cluster of each backup, once.
+    public var clusterIDs: [String] { Set(backups.filter { !$0.isExpired }.map(\.clusterID)).sorted() }
+
+    public func timeline(of clusterID: String) -> BackupTimeline {
+        let troubled = ignored.union(damage.keys).filter { $0.hasPrefix(clusterID) }
+        return BackupTimeline(
+            backups.filter { $0.clusterID == clusterID }, excused: Set(troubled.compactMap(Self.node)))
     }
 
-    /// Verifies the objects up to the first one that is later than `time`, and writes their files into `copy`.
-    public func unpack(
+    public static func node(of id: String) -> UInt8? { BackupIndex.parts(of: id)?.node }
+
+    /// The backups that an operator means by an id. For one side of a fork, these are all that continue it.
+    public func ids(meantBy id: String) -> Set<String> {
+        guard let cluster = backups.first(where: { $0.id == id })?.clusterID else {
+            return damage[id] == nil ? [] : [id]
+        }
+        let timeline = timeline(of: cluster)
+        return timeline.forks.contains { [$0.earlier.id, $0.later.id].contains(id) } ? timeline.branch(from: id) : [id]
+    }
+
+    public mutating func ignore(_ ids: Set<String>) {
+        ignored.formUnion(ids)
+        backups.removeAll { ids.contains($0.id) }
+        damage = damage.filter { !ids.contains($0.key) }
+    }
+
+    // MARK: Objects
+
+    private mutating func noteDamage(
+        _ reason: String, in id: String, intact: (number: Int, untilUnixMilliseconds: Int64)?
+    ) {
+        damage[id] = reason
+        guard let place = backups.firstIndex(where: { $0.id == id }) else { return }
+        backups[place].shipmentCount = intact?.number ?? 0
+        backups[place].end(at: intact?.untilUnixMilliseconds ?? 0)
+    }
+
+    /// Lists the objects of these backups, and shortens those that lack one.
+    public mutating func findMissingObjects(where isSelected: (BackupIndex) -> Bool) throws {
+        let fulls = Set(try store.list("full"))
+        for backup in backups where !backup.isExpired && isSelected(backup) {
+            let present = Set(
+                try store.list("log/\(backup.id)").compactMap { Int($0) } + (fulls.contains(backup.id) ? [0] : []))
+            guard let missing = (0...backup.shipmentCount).first(where: { !present.contains($0) }) else { continue }
+            // Retention may have begun since the index was read.
+            if try store.read("index/\(backup.id)", 0..<32 << 20).flatMap(BackupIndex.init(decoding:))?.isExpired
+                != false
+            {
+                backups.removeAll { $0.id == backup.id }
+                continue
+            }
+            noteDamage(
+                "the object \(backup.objectName(missing)) is missing", in: backup.id,
+                intact: backup.milestones.last { $0.number < missing })
+        }
+    }
+
+    /// Reads one object, and checks its seal. That needs no key.
+    public func check(_ backup: BackupIndex, object number: Int, progress: () throws -> Void) throws {
+        try ObjectDecoder(number, of: backup, in: store).check(progress: progress)
+    }
+
+    /// Verifies the objects that reach up to `time`, and writes their files into `copy`. Returns false if one is damaged;
+    /// the backup then ends before it, and `copy` is unusable.
+    public mutating func unpack(
         _ backup: BackupIndex, untilUnixMilliseconds time: Int64, keys: [KeyPair], into copy: DirectoryCopy?,
         progress: (_ addedBytes: Int) -> Void
-    ) throws {
-        let key = try backup.key(among: keys)
+    ) throws -> Bool {
+        var intact: (number: Int, untilUnixMilliseconds: Int64)?
         var checkpoints: [String: [UInt8]] = [:]
-        for number in 0...backup.shipmentCount {
-            var replaced: [String: [UInt8]] = [:]
-            let listed = try ObjectDecoder(backup.objectName(number), in: store).read(key: key) { path, offset, bytes in
-                if path.hasSuffix("/checkpoint") { replaced[path] = checkpoints.updateValue(bytes.array, forKey: path) }
-                try copy?.write(bytes, to: path, at: offset)
-                progress(bytes.count)
+        do {
+            let key = try backup.key(among: keys)
+            for number in 0...backup.shipmentCount where number < 2 || (intact?.untilUnixMilliseconds ?? 0) < time {
+                var replaced: [String: [UInt8]] = [:]
+                let times = try ObjectDecoder(number, of: backup, in: store).read(key: key) { path, offset, bytes in
+                    if path.hasSuffix("/checkpoint") {
+                        replaced[path] = checkpoints.updateValue(bytes.array, forKey: path)
+                    }
+                    try copy?.write(bytes, to: path, at: offset)
+                    progress(bytes.count)
+                }
+                // A time before the new snapshot of a strong keyspace has to be replayed from the former one.
+                for (path, former) in replaced {
+                    let name =
+                        path.dropLast("checkpoint".count)
+                        + "earlier-\(Self.firstShippedCheckpoint + number)-\(times.listed)"
+                    try former.withView { try copy?.write($0, to: String(name), at: 0) }
+                }
+                if number > 0 { intact = (number, times.until) }
             }
-            // A time before the new snapshot of a strong keyspace has to be replayed from the former one.
-            for (path, former) in replaced {
-                let name = path.dropLast("checkpoint".count) + "earlier-\(number)-\(listed)"
-                try former.withView { try copy?.write($0, to: String(name), at: 0) }
-            }
-            if listed > time { return }
+        } catch BackupFailure.damaged(let reason) {
+            noteDamage(reason, in: backup.id, intact: intact)
+            return false
         }
+        return true
     }
 
-    /// Marks what `node` has to delete, and returns the objects in a safe order. A node deletes its own backups, and
-    /// those of nodes that have sent nothing since `time`. The catalog must be that of one cluster.
-    public func expire(beforeUnixMilliseconds time: Int64, by node: UInt8) throws -> [String] {
-        let active = Set(backups.filter { $0.untilUnixMilliseconds >= time }.map(\.node)).subtracting([node])
-        var objects: [String] = []
-        for var backup in backups.filter(\.isExpired) + BackupTimeline(backups).dispensable(before: time)
-        where !active.contains(backup.node) {
-            backup.isExpired = true
-            try backup.write(to: store, key: nil)
-            objects += try store.list("log/\(backup.id)").map { "log/\(backup.id)/\($0)" }
-            objects += ["full/\(backup.id)", "index/\(backup.id)"]
+    /// Earlier checkpoints are ordered by a number. Those of the full backup have their snapshot's, which is lower.
+    private static let firstShippedCheckpoint = 1 << 40
+
+    // MARK: Deleting
+
+    /// What the retention of `node` may delete: its own backups, and those of nodes that have sent nothing since `time`.
+    /// Without a node, those of all. Call only while `node` is not sending a full backup.
+    public func expired(of clusterID: String, beforeUnixMilliseconds time: Int64, by node: UInt8?) throws -> [String] {
+        let own = backups.filter { $0.clusterID == clusterID }
+        let active = Set(own.filter { node != nil && $0.node != node && $0.untilUnixMilliseconds >= time }.map(\.node))
+        var ids = (own.filter(\.isExpired) + timeline(of: clusterID).dispensable(before: time))
+            .filter { !active.contains($0.node) }.map(\.id)
+        for id in unfinished where id.hasPrefix(clusterID) {
+            guard let (sender, from) = BackupIndex.parts(of: id) else { continue }
+            // Another node's upload may still be running, however short the retention is. After a first shipment, the
+            // index may still arrive.
+            if try from < time - 86_400_000 || sender == node && store.read("log/\(id)/1", 0..<1) == nil {
+                ids.append(id)
+            }
         }
-        // An upload may still be running, however short the retention is.
-        for id in unfinished where (Self.startUnixMilliseconds(of: id) ?? .max) < time - 86_400_000 {
-            objects += ["log/\(id)/1", "full/\(id)"]
-        }
-        return objects
+        return ids
     }
+
+    /// Marks the backup, and returns its objects in the order in which to delete them.
+    public func beginDeletion(of id: String) throws -> [String] {
+        if var backup = backups.first(where: { $0.id == id }), !backup.isExpired {
+            backup.isExpired = true
+            // A full store may refuse the mark. The backup then counts as damaged until its index is gone.
+            try? backup.write(to: store, keys: BackupKeys(encryption: nil, signing: nil))
+        }
+        return try store.list("log/\(id)").map { "log/\(id)/\($0)" } + ["full/\(id)", "index/\(id)"]
+    }
+
+    public func remove(object name: String) throws { try store.remove(name) }
 }

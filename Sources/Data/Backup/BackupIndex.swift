@@ -4,35 +4,97 @@
 ///     log/ID/N      the shipments, from 1
 ///     index/ID      a line of JSON, a line with its HMAC under the public key, and a line with the checksum of both
 ///
-/// The index is written last, and again after each shipment. Only what it lists counts.
+/// Only what the index lists counts. It is the one object whose contents change: an upload that arrives late can put an
+/// earlier index back, which lists less. Release 0.10 restores these backups too, and ignores the fields that it lacks.
+/// All times are those of `BackupClock`.
 import A2Base
 
-/// A node's data and the members of its cluster.
+/// What a node held and knew during a period.
 public struct BackupScope: Equatable, Sendable {
     public var partitions = PartitionSet()
+    /// Those of `partitions` that it may have held for only a part of the period.
+    public var movingPartitions = PartitionSet()
     public var heldKeyspaces: [String] = []
     public var allKeyspaces: [String] = []
+    /// Empty if the node did not count as a member itself.
     public var members: [UInt8] = []
+    /// The members to which it had no link.
+    public var silentMembers: [UInt8] = []
+    public var formerMembers: [UInt8] = []
+    /// The lead of the clock that dates the node's log.
+    public var clockLeadMilliseconds: Int64 = 0
+    public var uncertaintyMilliseconds: Int64 = 0
 
     public init() {}
+
+    /// The scope of the period between two observations.
+    func extended(backTo earlier: BackupScope) -> BackupScope {
+        guard !members.isEmpty, !earlier.members.isEmpty else { return BackupScope() }
+        var scope = self
+        scope.partitions.formUnion(earlier.partitions)
+        scope.movingPartitions = scope.partitions.subtracting(partitions.intersection(earlier.partitions))
+            .union(earlier.movingPartitions)
+        scope.allKeyspaces = Set(allKeyspaces + earlier.allKeyspaces).sorted()
+        scope.members = Set(members + earlier.members).sorted()
+        scope.silentMembers = Set(silentMembers + scope.members.filter { !members.contains($0) }).sorted()
+        scope.formerMembers.removeAll(where: scope.members.contains)
+        return scope
+    }
+}
+
+/// A backup, and the most shipments that its node can have sent of it.
+public struct BackupPosition: Equatable, Sendable {
+    public let id: String
+    public let shipmentCount: Int
+
+    public init(id: String, shipmentCount: Int) {
+        self.id = id
+        self.shipmentCount = shipmentCount
+    }
+}
+
+public struct BackupKeys {
+    let encryption: PublicKey?
+    let signing: KeyPair?
+
+    public init(encryption: PublicKey?, signing: KeyPair?) {
+        self.encryption = encryption
+        self.signing = signing
+    }
 }
 
 public struct BackupIndex: Sendable {
     public let clusterID: String
     public let node: UInt8
     public let nodeName: String
-    /// The backup covers the times after `from`, up to `until`.
+    /// When the files of the full backup were listed. Their history may reach further back: see `scopes`.
     public let fromUnixMilliseconds: Int64
     public var untilUnixMilliseconds: Int64
+    /// Orders the backups of one node without a clock. 0 for those of release 0.10, whose objects have no seal.
+    public var sequence = 0
+    /// The previous backup of the same data directory.
+    public var predecessor: BackupPosition?
     public var shipmentCount = 0
     public var bytes = 0
+    public var intervalMilliseconds: Int64 = 4000
+    /// How long the node has continued this backup, by its monotonic clock.
+    public var runningMilliseconds: Int64 = 0
     /// Empty without encryption.
     public var keyID = ""
+    /// The key of the node, if it has one.
+    public var signer: PublicKey?
+    /// The ids of the node keys that the node knew, and when it learned that one was revoked.
+    public var knownKeys: [String] = []
+    public var revokedKeys: [String: Int64] = [:]
     /// Retention has begun to delete its objects.
     public var isExpired = false
     /// Each applies after its time. Ascending.
     public var scopes: [(afterUnixMilliseconds: Int64, scope: BackupScope)] = []
-    private var signed = (text: "", code: "")
+    /// The ends of some shipments, so that a reader without the key knows what is left if a later one is missing.
+    var milestones: [(number: Int, untilUnixMilliseconds: Int64)] = []
+    /// See `LiveDirectory.keyspaceSnapshots`.
+    var keyspaceSnapshots: [String: UInt64] = [:]
+    private var authenticated = (text: "", code: "")
 
     private static let version: Int64 = 1
 
@@ -46,14 +108,37 @@ public struct BackupIndex: Sendable {
 
     public var id: String { "\(clusterID)-\(node)-\(fromUnixMilliseconds)" }
 
+    /// The backup covers the times after this one.
+    public var startUnixMilliseconds: Int64 { scopes.first?.afterUnixMilliseconds ?? fromUnixMilliseconds }
+
+    /// The parts of an id, for a backup whose index cannot be read.
+    static func parts(of id: String) -> (node: UInt8, fromUnixMilliseconds: Int64)? {
+        let parts = id.prefix { $0 != "." }.split(separator: "-").suffix(2)
+        guard let node = UInt8(parts.first ?? ""), let from = Int64(parts.last ?? "") else { return nil }
+        return (node, from)
+    }
+
     /// 0 is the full backup.
     func objectName(_ number: Int) -> String { number == 0 ? "full/\(id)" : "log/\(id)/\(number)" }
 
-    static func id(of key: PublicKey) -> String { String(key.bytes.withView(SHA256.digest).hexadecimal.prefix(16)) }
+    public static func id(of key: PublicKey) -> String {
+        String(key.bytes.withView(SHA256.digest).hexadecimal.prefix(16))
+    }
 
     /// Nil if the backup does not cover that time.
     public func scope(at time: Int64) -> BackupScope? {
-        time <= untilUnixMilliseconds ? scopes.last { $0.afterUnixMilliseconds < time }?.scope : nil
+        let scope = time <= untilUnixMilliseconds ? scopes.last { $0.afterUnixMilliseconds < time }?.scope : nil
+        return scope?.members.isEmpty == false ? scope : nil
+    }
+
+    /// Whether the directory of `successor` had sent all of this backup. Otherwise it is an older copy.
+    public func precedes(_ successor: BackupPosition?) -> Bool {
+        successor.map { $0.id == id && $0.shipmentCount >= shipmentCount } ?? false
+    }
+
+    mutating func end(at time: Int64) {
+        untilUnixMilliseconds = min(untilUnixMilliseconds, time)
+        scopes.removeAll { $0.afterUnixMilliseconds >= time }
     }
 
     /// With any key given, an unencrypted backup is refused, because anyone could have put it into the store.
@@ -66,35 +151,45 @@ public struct BackupIndex: Sendable {
             throw BackupFailure.refused(
                 "the backup \(id) is encrypted\(keys.isEmpty ? "" : " with another key"): give its key with --key-file")
         }
-        guard Self.code(of: signed.text, key: key.publicKey) == signed.code else {
+        guard Self.code(of: authenticated.text, key: key.publicKey) == authenticated.code else {
             throw BackupFailure.damaged("the object index/\(id) was changed without the key")
         }
         return key
     }
+}
+
+// MARK: - Encoding
+
+extension BackupIndex {
+    private static let signatureField = ",\"signature\":\""
 
     private static func code(of text: String, key: PublicKey?) -> String {
         text.withBytes { HMAC.code(key: key?.bytes ?? [0], message: $0).hexadecimal }
     }
 
-    func write(to store: any ObjectStore, key: PublicKey?) throws {
-        let periods: [JSONValue] = scopes.map { time, scope in
-            [
-                "after-ms": .integer(time),
-                "partitions": .text(
-                    (0..<Slots.partitionCount).map { scope.partitions.contains($0) ? "1" : "0" }.joined()),
-                "held-keyspaces": .list(scope.heldKeyspaces.map { .text($0) }),
-                "keyspaces": .list(scope.allKeyspaces.map { .text($0) }),
-                "members": .list(scope.members.map { .integer(Int64($0)) }),
-            ]
-        }
+    func write(to store: any ObjectStore, keys: BackupKeys) throws {
+        // Release 0.10 expects no scope before `from`.
+        let earlier = scopes.prefix { $0.afterUnixMilliseconds < fromUnixMilliseconds }
         let json: JSONValue = [
             "version": .integer(Self.version), "cluster-id": .text(clusterID), "node": .integer(Int64(node)),
             "name": .text(nodeName), "from-ms": .integer(fromUnixMilliseconds),
-            "until-ms": .integer(untilUnixMilliseconds),
-            "shipments": .number(shipmentCount), "bytes": .number(bytes), "key": .text(keyID),
-            "expired": .boolean(isExpired), "scopes": .list(periods),
+            "until-ms": .integer(untilUnixMilliseconds), "shipments": .number(shipmentCount), "bytes": .number(bytes),
+            "key": .text(keyID), "expired": .boolean(isExpired),
+            "scopes": .list(scopes.dropFirst(earlier.count).map { $1.json(after: $0) }),
+            "earlier-scopes": .list(earlier.map { $1.json(after: $0) }), "sequence": .number(sequence),
+            "predecessor": predecessor.map { .list([.text($0.id), .number($0.shipmentCount)]) } ?? .null,
+            "interval-ms": .integer(intervalMilliseconds), "running-ms": .integer(runningMilliseconds),
+            "milestones": .list(milestones.map { .list([.number($0), .integer($1)]) }),
+            "keyspace-snapshots": .object(
+                keyspaceSnapshots.sorted(by: <).map { JSONValue.Member($0, .integer(Int64(clamping: $1))) }),
+            "signer": keys.signing.map { .text($0.publicKey.text) } ?? .null,
+            "known-keys": .list(knownKeys.map { .text($0) }),
+            "revoked-keys": .object(revokedKeys.sorted(by: <).map { JSONValue.Member($0, .integer($1)) }),
         ]
-        let text = json.text + "\n" + Self.code(of: json.text, key: key)
+        let fields = String(json.text.dropLast())
+        let signature = keys.signing?.sign(Array(fields.utf8)).hexadecimal ?? ""
+        let line = fields + Self.signatureField + signature + "\"}"
+        let text = line + "\n" + Self.code(of: line, key: keys.encryption)
         try store.write("index/\(id)", contents: Array("\(text)\n\(Self.code(of: text, key: nil))\n".utf8))
     }
 
@@ -104,24 +199,72 @@ public struct BackupIndex: Sendable {
         guard lines.count == 3, lines[2] == Self.code(of: lines[0] + "\n" + lines[1], key: nil),
             let json = try? JSONReader.read(lines[0]), json["version"]?.int64 == Self.version
         else { return nil }
-        func number(_ value: JSONValue?) -> Int64 { min(max(value?.int64 ?? 0, 0), 1 << 47) }
         self.init(
-            clusterID: json["cluster-id"]?.string ?? "", node: UInt8(clamping: number(json["node"])),
-            nodeName: json["name"]?.string ?? "", fromUnixMilliseconds: number(json["from-ms"]))
-        untilUnixMilliseconds = number(json["until-ms"])
-        shipmentCount = Int(number(json["shipments"]))
-        bytes = Int(number(json["bytes"]))
+            clusterID: json["cluster-id"]?.string ?? "", node: UInt8(clamping: figure(json["node"])),
+            nodeName: json["name"]?.string ?? "", fromUnixMilliseconds: figure(json["from-ms"]))
+        untilUnixMilliseconds = figure(json["until-ms"])
+        shipmentCount = Int(figure(json["shipments"]))
+        bytes = Int(figure(json["bytes"]))
         keyID = json["key"]?.string ?? ""
         isExpired = json["expired"] == .boolean(true)
-        signed = (lines[0], lines[1])
-        for period in json["scopes"]?.listItems ?? [] {
-            var scope = BackupScope()
-            let marks = zip(0..<Slots.partitionCount, period["partitions"]?.string ?? "")
-            scope.partitions = PartitionSet(marks.filter { $1 == "1" }.map(\.0))
-            scope.heldKeyspaces = period["held-keyspaces"]?.listItems.compactMap(\.string) ?? []
-            scope.allKeyspaces = period["keyspaces"]?.listItems.compactMap(\.string) ?? []
-            scope.members = period["members"]?.listItems.map { UInt8(clamping: number($0)) } ?? []
-            scopes.append((number(period["after-ms"]), scope))
+        authenticated = (lines[0], lines[1])
+        scopes = ["earlier-scopes", "scopes"].flatMap { json[$0]?.listItems ?? [] }
+            .map { (figure($0["after-ms"]), BackupScope($0)) }
+        sequence = Int(figure(json["sequence"]))
+        if let pair = json["predecessor"]?.listItems, pair.count == 2 {
+            predecessor = BackupPosition(id: pair[0].string ?? "", shipmentCount: Int(figure(pair[1])))
         }
+        if let interval = json["interval-ms"] { intervalMilliseconds = figure(interval) }
+        runningMilliseconds = figure(json["running-ms"])
+        milestones = (json["milestones"]?.listItems ?? []).map(\.listItems).map {
+            (Int(figure($0.first)), figure($0.last))
+        }
+        for member in json["keyspace-snapshots"]?.members ?? [] {
+            keyspaceSnapshots[member.name] = UInt64(figure(member.value))
+        }
+        knownKeys = json["known-keys"]?.listItems.compactMap(\.string) ?? []
+        for member in json["revoked-keys"]?.members ?? [] { revokedKeys[member.name] = figure(member.value) }
+        signer = json["signer"]?.string.flatMap(PublicKey.init(text:))
+        guard let signer else { return }
+        let signature = json["signature"]?.string ?? ""
+        let fields = lines[0].utf8.dropLast(Self.signatureField.utf8.count + signature.utf8.count + 2)
+        guard signer.verifies([UInt8](hexadecimal: signature) ?? [], of: Array(fields)) else { return nil }
+    }
+}
+
+/// Small enough that sums of many cannot overflow.
+private func figure(_ value: JSONValue?, atLeast lowest: Int64 = 0) -> Int64 {
+    min(max(value?.int64 ?? 0, lowest), 1 << 44)
+}
+
+extension BackupScope {
+    fileprivate func json(after time: Int64) -> JSONValue {
+        func marks(_ set: PartitionSet) -> JSONValue {
+            .text(set.isEmpty ? "" : (0..<Slots.partitionCount).map { set.contains($0) ? "1" : "0" }.joined())
+        }
+        func list(_ nodes: [UInt8]) -> JSONValue { .list(nodes.map { .integer(Int64($0)) }) }
+        return [
+            "after-ms": .integer(time), "partitions": marks(partitions), "moving": marks(movingPartitions),
+            "held-keyspaces": .list(heldKeyspaces.map { .text($0) }),
+            "keyspaces": .list(allKeyspaces.map { .text($0) }),
+            "members": list(members), "silent": list(silentMembers), "former": list(formerMembers),
+            "clock-lead-ms": .integer(clockLeadMilliseconds), "uncertainty-ms": .integer(uncertaintyMilliseconds),
+        ]
+    }
+
+    fileprivate init(_ json: JSONValue) {
+        func set(_ name: String) -> PartitionSet {
+            PartitionSet(zip(0..<Slots.partitionCount, json[name]?.string ?? "").filter { $1 == "1" }.map(\.0))
+        }
+        func nodes(_ name: String) -> [UInt8] { json[name]?.listItems.map { UInt8(clamping: figure($0)) } ?? [] }
+        partitions = set("partitions")
+        movingPartitions = set("moving")
+        heldKeyspaces = json["held-keyspaces"]?.listItems.compactMap(\.string) ?? []
+        allKeyspaces = json["keyspaces"]?.listItems.compactMap(\.string) ?? []
+        members = nodes("members")
+        silentMembers = nodes("silent")
+        formerMembers = nodes("former")
+        clockLeadMilliseconds = figure(json["clock-lead-ms"], atLeast: -1 << 44)
+        uncertaintyMilliseconds = figure(json["uncertainty-ms"])
     }
 }

@@ -1,10 +1,11 @@
 /// The format of a full backup and of a shipment of log: parts of the files of a data directory.
 ///
-///     object    [header of the cipher], then blocks: length(4) and sealed content
-///     content   kind(1), then for a part offset(8) pathLength(1) path bytes, and for the end unixMilliseconds(8)
+///     object    [header of the cipher], blocks, seal(64)
+///     block     length(4), and the protected content
+///     content   kind(1), then for a part offset(8) pathLength(1) path bytes, and for the end `ObjectTimes`
 ///
-/// A block is sealed by encryption, or without a key by a checksum. Both cover the object's name and the block's number,
-/// so no block can be changed, moved or left out.
+/// A block is protected by encryption, or without a key by a checksum. Both cover the object's name and the block's number,
+/// so no block can be changed, moved or left out. The seal covers the whole object, and can be checked without the key.
 import A2Base
 import A2OS
 import A2Storage
@@ -17,12 +18,37 @@ private enum BlockKind: UInt8 {
 private let filePartBytes = 1 << 20
 private let transferBytes = 8 << 20
 
-private struct BlockSeal {
+/// In the time of `BackupClock`, as Unix milliseconds.
+struct ObjectTimes {
+    /// When the files were listed.
+    let listed: Int64
+    /// The files have all writes before this time.
+    let until: Int64
+}
+
+/// The node's signature of a digest of the object, or without a node key the digest twice.
+private struct ObjectSeal {
+    private var digest: [UInt8]
+
+    static let byteCount = 64
+
+    init(_ name: String) { digest = name.withBytes(SHA256.digest) }
+
+    mutating func add(_ bytes: [UInt8]) { digest = (digest + bytes.withView(SHA256.digest)).withView(SHA256.digest) }
+
+    func bytes(signedWith key: KeyPair?) -> [UInt8] { key?.sign(digest) ?? digest + digest }
+
+    func matches(_ bytes: [UInt8], signer: PublicKey?) -> Bool {
+        signer?.verifies(bytes, of: digest) ?? (bytes == digest + digest)
+    }
+}
+
+private struct BlockProtection {
     let name: String
     let cipher: Cipher?
     var number: UInt64 = 0
 
-    mutating func seal(_ content: [UInt8]) -> [UInt8] {
+    mutating func protect(_ content: [UInt8]) -> [UInt8] {
         defer { number += 1 }
         return cipher?.encrypt(content, number: number) ?? content + checksum(content)
     }
@@ -46,33 +72,43 @@ final class ObjectEncoder {
     private var files: ArraySlice<LiveDirectory.File>
     /// Of the first file.
     private var doneBytes = 0
-    /// When the files were listed; nil once the end has been encoded.
-    private var unixMilliseconds: Int64?
-    private var seal: BlockSeal
+    /// Nil once the end has been encoded.
+    private var times: ObjectTimes?
+    private var protection: BlockProtection
+    private var seal: ObjectSeal
+    private let signingKey: KeyPair?
     private var output = ByteBuffer()
     private let uploadPartBytes: Int
     private let zstd = Zstd()
 
-    init(_ name: String, files: [LiveDirectory.File], in directory: LiveDirectory, key: PublicKey?) throws {
+    init(_ name: String, files: [LiveDirectory.File], in directory: LiveDirectory, times: ObjectTimes, keys: BackupKeys)
+        throws
+    {
+        let key = keys.encryption
         let encryption = key?.cipher(context: name, entropy: Entropy.bytes(32))
         guard key == nil || encryption != nil else {
             throw BackupFailure.refused("backup-public-key is not a valid key")
         }
         self.directory = directory
         self.files = files[...]
-        unixMilliseconds = SystemClock.wallMilliseconds
-        seal = BlockSeal(name: name, cipher: encryption?.cipher)
+        self.times = times
+        protection = BlockProtection(name: name, cipher: encryption?.cipher)
+        seal = ObjectSeal(name)
+        signingKey = keys.signing
         // S3 allows 10,000 parts.
         uploadPartBytes = max(transferBytes, files.reduce(0) { $0 + $1.range.count } / 9000)
         output.append(encryption?.header ?? [])
+        seal.add(encryption?.header ?? [])
     }
 
     /// Some stores require that all parts but the last have the same size.
     func next() throws -> [UInt8]? {
         while output.count < uploadPartBytes, let content = try nextContent() {
-            let block = seal.seal(content)
+            let block = protection.protect(content)
             output.append(littleEndian: UInt32(block.count))
             output.append(block)
+            seal.add(block)
+            if times == nil { output.append(seal.bytes(signedWith: signingKey)) }
         }
         if output.isEmpty { return nil }
         let part = output.view.slice(0, min(output.count, uploadPartBytes)).array
@@ -84,9 +120,10 @@ final class ObjectEncoder {
     private func nextContent() throws -> [UInt8]? {
         var content = ByteBuffer()
         guard let file = files.first else {
-            guard let time = unixMilliseconds.take() else { return nil }
+            guard let times = times.take() else { return nil }
             content.append(BlockKind.end.rawValue)
-            content.append(littleEndian: time)
+            content.append(littleEndian: times.listed)
+            content.append(littleEndian: times.until)
             return content.array
         }
         let range = file.range.dropFirst(doneBytes).prefix(filePartBytes)
@@ -110,12 +147,20 @@ final class ObjectEncoder {
 
 final class ObjectDecoder {
     private let name: String
+    private let backup: BackupIndex
     private let store: any ObjectStore
+    private var seal: ObjectSeal
     private var input = ByteBuffer()
     private var fetchedBytes = 0
+    private var isFetched = false
 
-    init(_ name: String, in store: any ObjectStore) {
-        self.name = name
+    /// Release 0.10 records only when it listed the files, which is at most this long after their last write.
+    private static let listingDelayMilliseconds: Int64 = 60_000
+
+    init(_ number: Int, of backup: BackupIndex, in store: any ObjectStore) {
+        name = backup.objectName(number)
+        seal = ObjectSeal(name)
+        self.backup = backup
         self.store = store
     }
 
@@ -123,20 +168,25 @@ final class ObjectDecoder {
         .damaged("the object \(name) is damaged before byte \(fetchedBytes - input.count + 1)")
     }
 
-    /// Passes on verified parts only. Returns when the files were listed.
-    func read(key: KeyPair?, _ body: (_ path: String, _ offset: Int, ByteView) throws -> Void) throws -> Int64 {
-        let cipher = try key?.cipher(context: name, header: take(KeyPair.headerBytes))
+    /// Passes on verified parts only.
+    func read(key: KeyPair?, _ body: (_ path: String, _ offset: Int, ByteView) throws -> Void) throws -> ObjectTimes {
+        let header = try takeHeader()
+        let cipher = key?.cipher(context: name, header: header)
         guard key == nil || cipher != nil else { throw damage }
-        var seal = BlockSeal(name: name, cipher: cipher)
+        var protection = BlockProtection(name: name, cipher: cipher)
         let zstd = Zstd()
         while true {
-            let length = try take(4).withView { Int($0.word32(at: 0).littleEndian) }
-            guard length <= 2 * filePartBytes, let content = seal.open(try take(length)) else { throw damage }
-            let end: Int64? = try content.withView { content in
+            guard let content = protection.open(try takeBlock()) else { throw damage }
+            let end: ObjectTimes? = try content.withView { content in
                 var reader = ByteReader(content)
                 let kind = BlockKind(rawValue: reader.byte())
                 let number = reader.littleEndian(Int64.self)
-                if kind == .end { return number }
+                guard number >= 0 else { throw damage }
+                if kind == .end {
+                    let until =
+                        reader.isAtEnd ? number - Self.listingDelayMilliseconds : reader.littleEndian(Int64.self)
+                    return ObjectTimes(listed: number, until: until)
+                }
                 let path = reader.view(Int(reader.byte())).string
                 let bytes = reader.view(reader.remaining)
                 var expanded = ByteBuffer()
@@ -145,21 +195,53 @@ final class ObjectDecoder {
                 try body(path, Int(number), kind == .part ? bytes : expanded.view)
                 return nil
             }
-            if let end { return end }
+            guard let end else { continue }
+            if backup.sequence > 0 { try takeSeal() }
+            return end
         }
     }
 
-    private func take(_ count: Int) throws -> [UInt8] {
-        if input.count < count, fetchedBytes % transferBytes == 0 {
+    func check(progress: () throws -> Void) throws {
+        _ = try takeHeader()
+        while try has(ObjectSeal.byteCount + 1) {
+            _ = try takeBlock()
+            try progress()
+        }
+        try takeSeal()
+    }
+
+    private func takeHeader() throws -> [UInt8] {
+        let header = try take(backup.keyID.isEmpty ? 0 : KeyPair.headerBytes)
+        seal.add(header)
+        return header
+    }
+
+    private func takeBlock() throws -> [UInt8] {
+        let length = try take(4).withView { Int($0.word32(at: 0).littleEndian) }
+        guard length <= 2 * filePartBytes else { throw damage }
+        let block = try take(length)
+        seal.add(block)
+        return block
+    }
+
+    private func takeSeal() throws {
+        guard seal.matches(try take(ObjectSeal.byteCount), signer: backup.signer) else { throw damage }
+    }
+
+    private func has(_ count: Int) throws -> Bool {
+        if input.count < count, !isFetched {
             guard let more = try store.read(name, fetchedBytes..<fetchedBytes + transferBytes) else {
                 throw BackupFailure.damaged("the object \(name) is missing")
             }
             input.append(more)
             fetchedBytes += more.count
+            isFetched = more.count < transferBytes
         }
-        guard input.count >= count else {
-            throw BackupFailure.damaged("the object \(name) is damaged: it ends too early")
-        }
+        return input.count >= count
+    }
+
+    private func take(_ count: Int) throws -> [UInt8] {
+        guard try has(count) else { throw BackupFailure.damaged("the object \(name) is damaged: it ends too early") }
         defer { input.consume(count) }
         return input.view.slice(0, count).array
     }

@@ -1,53 +1,204 @@
-/// Decides which times the backups of one cluster can restore, and which of them retention may delete.
+/// Decides which times the backups of one cluster can restore. `list`, `verify`, `restore`, retention and the rules of
+/// health all ask here.
+///
+/// A node acknowledges a write only after it has applied it, and a strong one only after a quorum has stored it. So if
+/// the backup of every member covers a time, they have every write that was acknowledged by then. Without the backup of
+/// a member, the others must have all partitions and keyspaces, and that member is named as a `Lack`.
 import A2Base
 
-public struct BackupTimeline {
-    /// The oldest first.
-    public let backups: [BackupIndex]
-
-    public init(_ backups: [BackupIndex]) {
-        self.backups = backups.filter { !$0.isExpired }.sorted { $0.fromUnixMilliseconds < $1.fromUnixMilliseconds }
+public struct RestorePoint {
+    /// A member whose later writes are restored only if they had reached another node.
+    public struct Lack: Equatable {
+        public let node: UInt8
+        public let nodeName: String
+        /// The end of its backup; nil if it has none before that time.
+        public let afterUnixMilliseconds: Int64?
     }
 
-    public func isComplete(at time: Int64) -> Bool {
-        let scopes = backups.compactMap { $0.scope(at: time) }
-        return scopes.reduce(PartitionSet()) { $0.union($1.partitions) } == .all
-            && Set(scopes.flatMap(\.allKeyspaces)).isSubset(of: scopes.flatMap(\.heldKeyspaces))
+    public let unixMilliseconds: Int64
+    /// At most one backup of each member. Those of `lacks` end earlier.
+    public let sources: [BackupIndex]
+    public let lacks: [Lack]
+
+    /// How long after the time another node may have logged a write of a lacking member.
+    private static let lateWritesMilliseconds: Int64 = 60_000
+
+    /// The shipments are needed up to this time.
+    public var horizonUnixMilliseconds: Int64 { unixMilliseconds + (lacks.isEmpty ? 0 : Self.lateWritesMilliseconds) }
+
+    /// How far the clocks have differed or jumped in the part of the logs in which the time is looked for.
+    public var uncertaintyMilliseconds: Int64 {
+        sources.flatMap { source in
+            let first = source.scopes.lastIndex { $0.afterUnixMilliseconds < unixMilliseconds } ?? 0
+            return source.scopes[first...].prefix { $0.afterUnixMilliseconds < horizonUnixMilliseconds }
+                .filter { _ in source.untilUnixMilliseconds >= unixMilliseconds }.map(\.scope.uncertaintyMilliseconds)
+        }.max() ?? 0
+    }
+}
+
+/// Two data directories have sent backups as the same node at the same time.
+public struct BackupFork: CustomStringConvertible {
+    public let earlier: BackupIndex
+    public let later: BackupIndex
+
+    public var description: String {
+        "two machines have sent backups as \(later.nodeName) since \(String(unixMilliseconds: later.fromUnixMilliseconds)): "
+            + "\(earlier.id) and \(later.id)"
+    }
+}
+
+public struct BackupTimeline {
+    public struct Period {
+        public var unixMilliseconds: ClosedRange<Int64>
+        public let lacks: [RestorePoint.Lack]
+    }
+
+    /// Those of one node are in the order in which it began them.
+    public let backups: [BackupIndex]
+    /// The first fork of each node. No later time is restorable, because only the operator knows which side is right.
+    public private(set) var forks: [BackupFork] = []
+    let trust: BackupTrust
+    private let excused: Set<UInt8>
+
+    /// `excused`: the nodes with a backup that is damaged, or that the operator has left out.
+    public init(_ backups: [BackupIndex], excused: Set<UInt8> = []) {
+        self.excused = excused
+        trust = BackupTrust(backups.filter { !$0.isExpired })
+        self.backups = trust.backupsUntilRevoked.filter { !$0.scopes.isEmpty }
+            .sorted {
+                ($0.sequence, $0.fromUnixMilliseconds, $0.node) < ($1.sequence, $1.fromUnixMilliseconds, $1.node)
+            }
+        for later in self.backups.sorted(by: { $0.fromUnixMilliseconds < $1.fromUnixMilliseconds })
+        where !forks.contains(where: { $0.later.node == later.node }) {
+            let rival = self.backups.first { earlier in
+                earlier.node == later.node && earlier.id != later.id && earlier.sequence + later.sequence > 0
+                    && earlier.fromUnixMilliseconds <= later.fromUnixMilliseconds
+                    && earlier.untilUnixMilliseconds - later.fromUnixMilliseconds > Self.uncertainty(of: earlier, later)
+                    && !branch(from: earlier.id).contains(later.id) && !branch(from: later.id).contains(earlier.id)
+            }
+            if let rival { forks.append(BackupFork(earlier: rival, later: later)) }
+        }
+    }
+
+    private static func uncertainty(of earlier: BackupIndex, _ later: BackupIndex) -> Int64 {
+        [earlier.scopes.last, later.scopes.first].compactMap { $0?.scope.uncertaintyMilliseconds }.max() ?? 0
+    }
+
+    /// The ids of a backup, and of all that its data directory has sent after it.
+    public func branch(from id: String) -> Set<String> {
+        var branch = backups.filter { $0.id == id }
+        for backup in backups where branch.contains(where: { $0.precedes(backup.predecessor) }) {
+            branch.append(backup)
+        }
+        return Set(branch.map(\.id))
+    }
+
+    /// Nil if the time cannot be restored.
+    public func point(at time: Int64) -> RestorePoint? {
+        guard forks.allSatisfy({ time <= $0.later.fromUnixMilliseconds }) else { return nil }
+        var covering: [UInt8: (backup: BackupIndex, scope: BackupScope)] = [:]
+        for backup in backups { if let scope = backup.scope(at: time) { covering[backup.node] = (backup, scope) } }
+        // An expelled node that is cut off does not know that.
+        let former = Set(covering.values.flatMap(\.scope.formerMembers))
+        let scopes = covering.filter { !former.contains($0.key) }.map(\.value.scope)
+        var sources: [BackupIndex] = []
+        var lacks: [RestorePoint.Lack] = []
+        for node in Set(scopes.flatMap(\.members)).subtracting(former).sorted() {
+            let own = backups.filter { $0.node == node }
+            let source = covering[node]?.backup ?? own.last { $0.untilUnixMilliseconds < time }
+            if let source { sources.append(source) }
+            if covering[node] != nil { continue }
+            // The shipment of a running node is about to arrive.
+            guard
+                excused.contains(node) || scopes.contains(where: { $0.silentMembers.contains(node) })
+                    || isLongWithoutBackup(node, at: time)
+            else { return nil }
+            lacks.append(
+                RestorePoint.Lack(
+                    node: node, nodeName: own.last?.nodeName ?? "node \(node)",
+                    afterUnixMilliseconds: source?.untilUnixMilliseconds))
+        }
+        // A partition that moves may be on the lacking member at that time.
+        let partitions = scopes.reduce(PartitionSet()) {
+            $0.union(lacks.isEmpty ? $1.partitions : $1.partitions.subtracting($1.movingPartitions))
+        }
+        guard partitions == .all, Set(scopes.flatMap(\.allKeyspaces)).isSubset(of: scopes.flatMap(\.heldKeyspaces))
+        else { return nil }
+        return RestorePoint(unixMilliseconds: time, sources: sources, lacks: lacks)
+    }
+
+    private func isLongWithoutBackup(_ node: UInt8, at time: Int64) -> Bool {
+        var start = time
+        var end = time
+        for backup in backups {
+            let ends = backup.scopes.dropFirst().map(\.afterUnixMilliseconds) + [backup.untilUnixMilliseconds]
+            for ((after, scope), until) in zip(backup.scopes, ends) where scope.members.contains(node) {
+                start = min(start, after)
+                end = max(end, until)
+            }
+        }
+        for backup in backups where backup.node == node {
+            if backup.untilUnixMilliseconds < time { start = max(start, backup.untilUnixMilliseconds) }
+            if backup.startUnixMilliseconds >= time { end = min(end, backup.startUnixMilliseconds) }
+        }
+        return end - start > 2 * (backups.map(\.intervalMilliseconds).max() ?? 0) + 2000
     }
 
     /// The times after which something changes, ascending.
     private var boundaries: [Int64] {
-        Set(backups.flatMap { $0.scopes.map(\.afterUnixMilliseconds) + [$0.untilUnixMilliseconds] }).sorted()
+        Set(
+            backups.flatMap {
+                $0.scopes.map(\.afterUnixMilliseconds) + [$0.fromUnixMilliseconds, $0.untilUnixMilliseconds]
+            }
+        )
+        .sorted()
     }
 
-    public var latestCompleteUnixMilliseconds: Int64? { boundaries.last(where: isComplete) }
+    /// An earlier backup of a node may have later times, if its clock was wrong then. Those do not count here.
+    public var latest: RestorePoint? {
+        let ends = Dictionary(backups.map { ($0.node, $0.untilUnixMilliseconds) }) { $1 }
+        let end = ends.values.max() ?? 0
+        return boundaries.reversed().lazy.filter { $0 <= end }.compactMap(point).first
+    }
 
-    /// In Unix milliseconds, ascending.
-    public var completePeriods: [ClosedRange<Int64>] {
+    /// Ascending. A period ends where its lacks change.
+    public var periods: [Period] {
         let times = boundaries
-        var periods: [ClosedRange<Int64>] = []
-        for (after, until) in zip(times, times.dropFirst()) where isComplete(at: until) {
-            let start = periods.last?.upperBound == after ? periods.removeLast().lowerBound : after + 1
-            periods.append(start...until)
+        var periods: [Period] = []
+        for (after, until) in zip(times, times.dropFirst()) {
+            guard let point = point(at: until) else { continue }
+            if let last = periods.last, last.unixMilliseconds.upperBound == after, last.lacks == point.lacks {
+                periods[periods.count - 1].unixMilliseconds = last.unixMilliseconds.lowerBound...until
+            } else {
+                periods.append(Period(unixMilliseconds: after + 1...until, lacks: point.lacks))
+            }
         }
         return periods
     }
 
-    /// One backup of each member at that time. A backup that ends earlier is included, because the nodes that cover
-    /// the time may have lacked some of its writes.
-    public func sources(at time: Int64) -> [BackupIndex] {
-        let members = Set(backups.compactMap { $0.scope(at: time) }.flatMap(\.members))
-        return members.sorted().compactMap { node in
-            let begun = backups.filter { $0.node == node && $0.fromUnixMilliseconds < time }
-            return begun.last { $0.untilUnixMilliseconds >= time } ?? begun.last
+    // MARK: Retention
+
+    /// The time since which the backups of the node prove that it has run for so long; nil if they do not. No wall clock
+    /// can make a backup seem older than that.
+    public func time(runningFor milliseconds: Int64, on node: UInt8) -> Int64? {
+        var rest = milliseconds
+        for backup in backups.reversed() where backup.node == node {
+            if backup.runningMilliseconds >= rest {
+                return backup.fromUnixMilliseconds + backup.runningMilliseconds - rest
+            }
+            rest -= backup.runningMilliseconds
         }
+        return nil
     }
 
-    /// The backups that no restore to `time` or later needs, nor one to the latest complete time.
+    /// The backups that no restore to `time` or later needs, nor one to the latest restorable time.
     public func dispensable(before time: Int64) -> [BackupIndex] {
-        guard let latest = latestCompleteUnixMilliseconds else { return [] }
-        let oldest = min(time, latest)
-        let needed = (sources(at: oldest) + sources(at: latest)).map(\.id)
+        guard let latest else { return [] }
+        let oldest = min(time, latest.unixMilliseconds)
+        let first = periods.first { $0.unixMilliseconds.upperBound >= oldest }.map {
+            max($0.unixMilliseconds.lowerBound, oldest)
+        }
+        let needed = (latest.sources + (first.flatMap(point)?.sources ?? [])).map(\.id)
         return backups.filter { $0.untilUnixMilliseconds < oldest && !needed.contains($0.id) }
     }
 }

@@ -1,57 +1,122 @@
 /// Sends one backup of a running node. After a failure it continues from its last complete object.
 import A2Base
+import A2Consensus
 import A2OS
 import A2Storage
 
 public struct BackupWriter {
-    public private(set) var index: BackupIndex
+    private struct Shipment {
+        let files: [LiveDirectory.File]
+        /// After the listing of `files`.
+        let directory: LiveDirectory
+        let times: ObjectTimes
+        let scope: BackupScope
+        let monotonicMilliseconds: Int64
+    }
+
+    public var index: BackupIndex
     private var directory: LiveDirectory
     private let store: any ObjectStore
-    private let key: PublicKey?
+    private let keys: BackupKeys
     /// At the end of the previous shipment.
-    private var heldPartitions: PartitionSet
+    private var observed: BackupScope
+    private var lastShipmentMilliseconds: Int64?
+    /// The store may still complete an upload that has failed, so the next attempt must have the same contents.
+    private var unconfirmed: Shipment?
+    public private(set) var hasStoredIndex = false
+
+    private static let shipmentsPerMilestone = 32
 
     /// Sends the full backup, which counts from the first shipment on. `betweenParts` gets the bytes sent so far.
+    /// If the directory still has the history since the end of `previous`, the new backup covers that too.
     public init(
-        of path: String, owner: (clusterID: String, node: UInt8, name: String), holding partitions: PartitionSet,
-        to store: any ObjectStore, key: PublicKey?, betweenParts: (Int) throws -> Void
+        _ index: BackupIndex, of path: String, after previous: BackupIndex?, scope: BackupScope,
+        to store: any ObjectStore, keys: BackupKeys, betweenParts: (Int) throws -> Void
     ) throws {
+        self.index = index
         self.store = store
-        self.key = key
-        heldPartitions = partitions
-        directory = LiveDirectory(path)
+        self.keys = keys
+        observed = scope
+        let end = previous?.untilUnixMilliseconds ?? .max
+        // The times of the directory's snapshots are those of the node's own clock.
+        let last = previous?.scope(at: end).flatMap {
+            $0.clockLeadMilliseconds == 0 && scope.clockLeadMilliseconds == 0 && end < index.fromUnixMilliseconds
+                ? $0 : nil
+        }
+        directory = LiveDirectory(path, sinceUnixMilliseconds: last == nil ? .max : end, isForBackup: true)
         let files = try directory.listChanges()
-        index = BackupIndex(
-            clusterID: owner.clusterID, node: owner.node, nodeName: owner.name,
-            fromUnixMilliseconds: SystemClock.wallMilliseconds)
-        index.keyID = key.map(BackupIndex.id) ?? ""
-        let encoder = try ObjectEncoder(index.objectName(0), files: files, in: directory, key: key)
+        if let last, let previous, directory.hasHistory(since: previous.keyspaceSnapshots) {
+            var earlier = scope.extended(backTo: last)
+            earlier.heldKeyspaces = directory.listedKeyspaces.map(\.description)
+            earlier.uncertaintyMilliseconds = max(scope.uncertaintyMilliseconds, last.uncertaintyMilliseconds)
+            self.index.scopes = [(end, earlier)]
+        }
+        self.index.keyID = keys.encryption.map(BackupIndex.id) ?? ""
+        self.index.signer = keys.signing?.publicKey
+        let times = ObjectTimes(listed: index.fromUnixMilliseconds, until: 0)
+        let encoder = try ObjectEncoder(index.objectName(0), files: files, in: directory, times: times, keys: keys)
         try store.write(index.objectName(0)) {
             try betweenParts(encoder.byteCount)
             return try encoder.next()
         }
-        index.bytes = encoder.byteCount
+        self.index.bytes = encoder.byteCount
     }
+
+    /// Includes an upload whose outcome is unknown.
+    public var position: BackupPosition {
+        BackupPosition(id: index.id, shipmentCount: index.shipmentCount + (unconfirmed == nil ? 0 : 1))
+    }
+
+    /// The removed folders of keyspaces that this backup no longer needs.
+    public var shippedKeyspaces: [KeyspaceID] { directory.retiredKeyspaces }
 
     /// False once the index is gone or has expired, as after a long outage. The backup must not be continued then.
     public func isInStore() throws -> Bool {
-        try store.read("index/\(index.id)", 0..<32 << 20).flatMap(BackupIndex.init(decoding:))?.isExpired == false
+        try !hasStoredIndex
+            || store.read("index/\(index.id)", 0..<32 << 20).flatMap(BackupIndex.init(decoding:))?.isExpired == false
     }
 
-    /// Sends what the files have gained. They must contain all writes before `time`.
-    public mutating func ship(untilUnixMilliseconds time: Int64, scope current: BackupScope) throws {
+    /// Repeats an upload that has failed, if there is one.
+    public mutating func resume() throws { if let unconfirmed { try send(unconfirmed) } }
+
+    /// Sends what the files have gained. They must contain all writes before `time`. `willSend` gets the new `position`.
+    public mutating func ship(
+        untilUnixMilliseconds time: Int64, scope: BackupScope, clock: BackupClock, willSend: (BackupPosition) -> Void
+    ) throws {
+        invariant(unconfirmed == nil, "a shipment overtakes one that may still arrive")
         var advanced = directory
+        let files = try advanced.listChanges()
+        let now = SystemClock.monotonicMilliseconds
+        let times = ObjectTimes(listed: clock.time(atMonotonic: now), until: max(time, index.untilUnixMilliseconds + 1))
+        unconfirmed = Shipment(
+            files: files, directory: advanced, times: times, scope: scope, monotonicMilliseconds: now)
+        willSend(position)
+        try resume()
+    }
+
+    private mutating func send(_ shipment: Shipment) throws {
         let name = index.objectName(index.shipmentCount + 1)
-        let encoder = try ObjectEncoder(name, files: try advanced.listChanges(), in: directory, key: key)
+        let encoder = try ObjectEncoder(
+            name, files: shipment.files, in: shipment.directory, times: shipment.times, keys: keys)
         try store.write(name, next: encoder.next)
-        var scope = current
-        // A partition that moves would otherwise seem to be on neither node. The replay finds the exact moment.
-        scope.partitions.formUnion(exchange(&heldPartitions, with: current.partitions))
-        if index.scopes.last?.scope != scope { index.scopes.append((index.untilUnixMilliseconds, scope)) }
-        directory = advanced
+        probe("a shipment of a backup is stored, and its index is not")
+        unconfirmed = nil
+        directory = shipment.directory
+        var scope = shipment.scope.extended(backTo: exchange(&observed, with: shipment.scope))
+        scope.heldKeyspaces = directory.listedKeyspaces.map(\.description)
+        if index.shipmentCount == 0 || index.scopes.last?.scope != scope {
+            index.scopes.append((index.untilUnixMilliseconds, scope))
+        }
+        if index.shipmentCount % Self.shipmentsPerMilestone == 0 {
+            index.milestones.append((index.shipmentCount + 1, shipment.times.until))
+        }
         index.shipmentCount += 1
         index.bytes += encoder.byteCount
-        index.untilUnixMilliseconds = max(time, index.untilUnixMilliseconds)
-        try index.write(to: store, key: key)
+        index.untilUnixMilliseconds = shipment.times.until
+        index.keyspaceSnapshots = directory.keyspaceSnapshots
+        let now = shipment.monotonicMilliseconds
+        index.runningMilliseconds += now - (exchange(&lastShipmentMilliseconds, with: now) ?? now)
+        try index.write(to: store, keys: keys)
+        hasStoredIndex = true
     }
 }

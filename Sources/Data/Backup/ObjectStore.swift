@@ -66,9 +66,17 @@ private struct DirectoryStore: ObjectStore {
     }
 
     func read(_ name: String, _ range: Range<Int>) throws -> [UInt8]? {
-        guard let contents = try unlessMissing({ try disk.contents(of: "\(root)/\(name)") }) else { return nil }
-        let part = range.clamped(to: 0..<contents.view.count)
-        return withExtendedLifetime(contents) { $0.view.slice(part.lowerBound, part.count).array }
+        let path = "\(root)/\(name)"
+        guard let file = try unlessMissing({ try disk.open(path, for: .reading, permissions: 0) }) else {
+            // This fails if the whole store is away.
+            _ = try disk.list(root)
+            return nil
+        }
+        defer { disk.close(file) }
+        let part = range.clamped(to: 0..<(try disk.length(file, path: path)))
+        var bytes = ByteBuffer()
+        try disk.readAll(file, at: part.lowerBound, count: part.count, into: &bytes, path: path)
+        return bytes.array
     }
 
     func list(_ folder: String) throws -> [String] {

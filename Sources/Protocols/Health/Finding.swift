@@ -9,6 +9,7 @@ public struct Finding: Equatable, Sendable {
         public init(_ text: String) { description = text }
         public init(stringLiteral text: String) { description = text }
 
+        public static let backupHeld: Code = "backup-held"
         public static let nodeUnreachable: Code = "node-unreachable"
         public static let linkDown: Code = "link-down"
         public static let isolated: Code = "isolated"

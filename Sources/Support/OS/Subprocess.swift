@@ -81,6 +81,21 @@ public final class ScratchDirectory {
             lifetime: .independent)
     }
 
+    /// Makes `file` a link to a new file without a name, so that not even a loss of power leaves its contents behind. If
+    /// the process is short of descriptors, this does nothing.
+    public static func conceal(_ file: String) {
+        guard simulated == nil, Files.permissions(file) == nil else { return }
+        let descriptor = RawFile.open(file, for: .creating, permissions: 0o600)
+        guard descriptor >= 0 else { return }
+        let isAffordable = a2_raise_descriptor_limit(Int64(descriptor) + 512) > Int64(descriptor) + 256
+        if RawFile.remove(file) == 0, isAffordable, symlink("/proc/self/fd/\(descriptor)", file) == 0 {
+            if Files.permissions(file) != nil { return }
+            // /proc is not mounted.
+            _ = RawFile.remove(file)
+        }
+        RawFile.close(descriptor)
+    }
+
     /// Waits for the removal. Every child that has the lease must have ended.
     public func remove() {
         guard let remover else { return }

@@ -20,6 +20,7 @@ public enum BackupMain {
                 case "list": try BackupVerbs.list(tool)
                 case "verify": try BackupVerbs.verify(tool)
                 case "restore": try BackupVerbs.restore(tool)
+                case "prune": try BackupVerbs.prune(tool)
                 default: throw arguments.usage("backup needs a verb")
                 }
             } catch let failure as BackupFailure {

@@ -149,3 +149,15 @@ extension Tool {
         return settings.flatMap { $0.source(of: .dataDir) == .standard ? nil : $0.text(.dataDir) }
     }
 }
+
+extension Tool {
+    /// Asks before a change that cannot be undone, unless --yes is given.
+    public func confirm(_ consequence: String, question: String) throws(ToolFailure) {
+        if has("yes") { return }
+        guard Terminal.isTerminal(0), !has("no-input") else { throw .refused("\(consequence) Add --yes to confirm") }
+        Terminal.printError("\(consequence)\n\(question) (yes/no) ")
+        guard ["y", "yes"].contains(readLine()?.lowercased() ?? "") else {
+            throw .refused("not confirmed. Nothing was changed")
+        }
+    }
+}

@@ -326,6 +326,8 @@ extension Replicator {
         if exchange(&link.receiving.announcedCounted, with: heartbeat.counted) != heartbeat.counted { recount() }
         keepFormerPromise(heartbeat)
         network.observe(heartbeat, link, now)
+        link.receiving.clockLeadMilliseconds =
+            min(max(heartbeat.unixMilliseconds, 0), 1 << 44) - now.monotonicMilliseconds
         network.notify(.heartbeatReceived(heartbeat, link))
         // A later heartbeat subsumes an earlier one, unless it has no fence.
         if hasHoles(link), !faults.contains(.heartbeatInSpiteOfHoles) {

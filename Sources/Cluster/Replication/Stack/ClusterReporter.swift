@@ -142,6 +142,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
             status.incoming = replicator.hasHoles(link) || status.partitionsMissing > 0 ? "syncing" : "up"
             // An earlier lag measurement is meaningless for a stream that has stopped or has a gap.
             if status.incoming == "up" { status.lagMilliseconds = link.receiving.lagMilliseconds }
+            status.clockLeadMilliseconds = link.receiving.clockLeadMilliseconds
             status.framesReceived &+= link.receiving.framesApplied
             status.bytesSent &+= link.bytesSent
             status.bytesReceived &+= link.bytesReceived

@@ -72,7 +72,7 @@ extension Disk {
 
     /// Writes all of `bytes`, retrying after short writes.
     @inline(__always)
-    func writeAll(_ bytes: ByteView, to file: DiskFile, at offset: Int, path: String) throws(StorageError) {
+    public func writeAll(_ bytes: ByteView, to file: DiskFile, at offset: Int, path: String) throws(StorageError) {
         var written = try write(bytes, to: file, at: offset, path: path)
         while written < bytes.count {
             written += try write(bytes.dropFirst(written), to: file, at: offset + written, path: path)
@@ -92,7 +92,7 @@ extension Disk {
     }
 
     /// Appends up to `count` bytes from `offset` to `buffer`, stopping at the end of the file.
-    func readAll(
+    public func readAll(
         _ file: DiskFile, at offset: Int, count: Int, into buffer: inout ByteBuffer, path: String
     ) throws(StorageError) {
         buffer.reserve(count)

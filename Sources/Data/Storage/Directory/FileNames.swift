@@ -12,6 +12,7 @@ enum FileNames {
     static let besideSuffix = ".tmp"
     static let damagedSuffix = ".damaged"
     static let supersededSuffix = ".superseded"
+    static let retiredSuffix = ".retired"
     static let segmentSuffix = ".a2l"
     static let snapshotSuffix = ".a2s"
 

@@ -22,7 +22,8 @@ public struct LiveDirectory {
         var segment: UInt64
         var offset = 0
         var snapshots: Set<String> = []
-        var snapshotNumber: UInt64 = 0
+        /// Of a keyspace: the snapshots from which its history can start, the oldest first.
+        var snapshotNumbers: [UInt64] = []
         var checkpoint: [UInt8] = []
     }
 
@@ -31,11 +32,36 @@ public struct LiveDirectory {
     private let sinceUnixMilliseconds: Int64
     /// By folder, which is empty or ends with a slash.
     private var cursors: [String: Cursor] = [:]
+    private let isForBackup: Bool
+    private var reachesBack = false
+    /// The keyspaces that the last listing has covered.
+    public private(set) var listedKeyspaces: [KeyspaceID] = []
+    /// Those that have a retired folder, of which nothing more is needed after the last listing.
+    public private(set) var retiredKeyspaces: [KeyspaceID] = []
+    /// Those whose files are read from a retired folder.
+    private var relocated: Set<KeyspaceID> = []
 
-    /// With the default, the copy has only what a restart would need.
-    public init(_ path: String, sinceUnixMilliseconds: Int64 = .max) {
+    /// Between this node's clock, which dates a keyspace's snapshot, and the owner's, which dates the entries.
+    public static let skewMillisecondsMax: Int64 = 120_000
+
+    /// With the default time, the copy has only what a restart would need. A backup also follows retired folders.
+    public init(_ path: String, sinceUnixMilliseconds: Int64 = .max, isForBackup: Bool = false) {
         root = path + "/"
-        self.sinceUnixMilliseconds = sinceUnixMilliseconds
+        self.sinceUnixMilliseconds = max(sinceUnixMilliseconds, 1)
+        self.isForBackup = isForBackup
+    }
+
+    /// By keyspace, the number of its current snapshot.
+    public var keyspaceSnapshots: [String: UInt64] {
+        let present = listedKeyspaces.filter { !relocated.contains($0) }
+        return Dictionary(
+            uniqueKeysWithValues: present.map { ($0.description, cursors[Self.folder($0)]?.snapshotNumbers.last ?? 0) })
+    }
+
+    /// Whether the first listing has all history since its time, at which `keyspaceSnapshots` were these.
+    public func hasHistory(since snapshots: [String: UInt64]) -> Bool {
+        reachesBack
+            && snapshots.allSatisfy { cursors["\(StrongPaths.rootName)/\($0)/"]?.snapshotNumbers.contains($1) == true }
     }
 
     /// Whether a listing can contain the path. Paths from a client, a node or a backup have to pass this.
@@ -54,12 +80,64 @@ public struct LiveDirectory {
 
     /// The data added since the previous call. Fails with `missing` if some of it has been deleted.
     public mutating func listChanges() throws(StorageError) -> [File] {
-        do throws(StorageError) {
-            var files = cursors.isEmpty ? try listStart() : []
-            files += try listLog(in: "")
-            for keyspace in try StrongFolder.list(in: root, on: disk) { files += try list(keyspace) }
+        // A folder may be retired while it is listed.
+        var attempt = self
+        if let files = try? attempt.listAll() {
+            self = attempt
             return files
-        } catch { throw error.missingIfAbsent }
+        }
+        do throws(StorageError) { return try listAll() } catch { throw error.missingIfAbsent }
+    }
+
+    private mutating func listAll() throws(StorageError) -> [File] {
+        let isFirst = cursors.isEmpty
+        var files = isFirst ? try listStart() : []
+        files += try listLog(in: "")
+        let present = try StrongFolder.list(in: root, on: disk)
+        let retired = isForBackup ? try StrongFolder.list(in: root, suffix: FileNames.retiredSuffix, on: disk) : []
+        let expected = exchange(&listedKeyspaces, with: []).filter { !relocated.contains($0) }
+        for keyspace in Set(present + retired + expected).sorted() {
+            let paths = StrongPaths(keyspace, in: root)
+            // A node that only forwards the keyspace's requests has no log.
+            let hasLog = hasSegments(paths)
+            let loss = StorageError(.missing, paths.folder, "the history of this keyspace was dropped")
+            if relocated.contains(keyspace) {
+                if hasLog { throw loss }
+                continue
+            }
+            if retired.contains(keyspace), !retiredKeyspaces.contains(keyspace) {
+                if !hasLog, hasSegments(paths.retired) {
+                    relocated.insert(keyspace)
+                } else {
+                    // The retired folder has been emptied, or a new copy has taken its names.
+                    guard isFirst else { throw loss }
+                    reachesBack = false
+                }
+            }
+            guard hasLog || relocated.contains(keyspace) else {
+                if expected.contains(keyspace) { throw loss }
+                continue
+            }
+            files += try list(keyspace)
+            listedKeyspaces.append(keyspace)
+        }
+        retiredKeyspaces = retired
+        return files
+    }
+
+    private func hasSegments(_ paths: StrongPaths) -> Bool {
+        (try? LogFiles.numbers(in: DataDirectory(folder: paths.folder, on: disk)))?.isEmpty == false
+    }
+
+    private static func folder(_ keyspace: KeyspaceID) -> String { "\(StrongPaths.rootName)/\(keyspace)/" }
+
+    /// The full path of a file. With `isRetired`, that which it has once its keyspace has been removed.
+    private func location(_ path: String, isRetired: Bool = false) -> String {
+        let folder = path.prefix(StrongPaths.rootName.count + 17)
+        guard path.hasPrefix(StrongPaths.rootName + "/"),
+            isRetired || relocated.contains(where: { folder.hasSuffix($0.description) })
+        else { return root + path }
+        return root + folder + FileNames.retiredSuffix + path.dropFirst(folder.count)
     }
 
     public func read(_ path: String, _ range: Range<Int>) throws(StorageError) -> [UInt8] {
@@ -78,9 +156,10 @@ public struct LiveDirectory {
             try IdentityFormat.decode(bytes, path: root + identity.path)
         }
         var manifest = try Manifest.read(from: DataDirectory(folder: root, on: disk))
-        while let shorter = manifest.withoutOldest(keeping: 1, reaching: max(sinceUnixMilliseconds, 1) - 1) {
+        while let shorter = manifest.withoutOldest(keeping: 1, reaching: sinceUnixMilliseconds - 1) {
             manifest = shorter
         }
+        reachesBack = (manifest.undoReachUnixMilliseconds ?? .max) < sinceUnixMilliseconds
         let encoded = manifest.encode()
         var files = [identity, File(path: FileNames.manifest, range: encoded.indices, contents: encoded)]
         for snapshot in manifest.snapshots {
@@ -91,25 +170,25 @@ public struct LiveDirectory {
     }
 
     private mutating func list(_ keyspace: KeyspaceID) throws(StorageError) -> [File] {
-        let folder = "\(StrongPaths.rootName)/\(keyspace)/"
-        // A node that only forwards the keyspace's requests has no log.
-        guard try !segments(in: folder).isEmpty else { return [] }
+        let folder = Self.folder(keyspace)
         let current = try whole(folder + "checkpoint")
-        var checkpoints = [try StrongCheckpoint(root + current.path, on: disk)]
+        var checkpoints = [try StrongCheckpoint(location(current.path), on: disk)]
         let before = cursors[folder]
         let snapshotNumber = checkpoints[0].snapshot?.number ?? 0
-        let history = try StrongFolder.earlierCheckpoints(of: keyspace, in: root, on: disk)
+        let history = try EarlierCheckpoint.list(StrongPaths(folder: location(folder)), on: disk)
         // A snapshot from another voter ends the history, because the old log may have entries that were never committed.
-        if let former = before?.snapshotNumber, former != snapshotNumber,
+        if let former = before?.snapshotNumbers.last, former != snapshotNumber,
             !history.contains(where: { $0.snapshotNumber == former })
         {
             throw StorageError(.missing, root + folder, "the history of this keyspace was dropped")
         }
         var files = cursors[folder] == nil ? [try whole(folder + "voter")] : []
         if cursors[folder] == nil, sinceUnixMilliseconds != .max {
-            for earlier in history {
+            for earlier in history.drop(while: {
+                $0.replacedUnixMilliseconds < sinceUnixMilliseconds - Self.skewMillisecondsMax
+            }) {
                 files.append(try whole(folder + earlier.name))
-                checkpoints.append(try StrongCheckpoint(root + folder + earlier.name, on: disk))
+                checkpoints.append(try StrongCheckpoint(location(folder + earlier.name), on: disk))
             }
         }
         var cursor =
@@ -121,7 +200,7 @@ public struct LiveDirectory {
             let path = "\(folder)\(FileNames.snapshot)/\(FileNames.snapshot(snapshot.number))"
             if cursor.snapshots.insert(path).inserted { files.append(File(path: path, range: 0..<snapshot.fileBytes)) }
         }
-        cursor.snapshotNumber = snapshotNumber
+        cursor.snapshotNumbers = checkpoints.map { $0.snapshot?.number ?? 0 }.sorted()
         cursors[folder] = cursor
         files += try listLog(in: folder)
         if try whole(current.path).contents == current.contents { return files }
@@ -179,7 +258,7 @@ public struct LiveDirectory {
     }
 
     private func segments(in folder: String) throws(StorageError) -> [UInt64] {
-        try LogFiles.numbers(in: DataDirectory(folder: root + folder, on: disk))
+        try LogFiles.numbers(in: DataDirectory(folder: location(folder), on: disk))
     }
 
     private func header(of path: String) throws(StorageError) -> (header: LogSegmentHeader, crc: UInt32) {
@@ -191,7 +270,7 @@ public struct LiveDirectory {
     private func home(of folder: String) throws(StorageError) -> UInt64 { try withFile(folder) { disk.home($0) } }
 
     private func whole(_ path: String) throws(StorageError) -> File {
-        let contents = withExtendedLifetime(try disk.copy(of: root + path)) { $0.view.array }
+        let contents = withExtendedLifetime(try disk.copy(of: location(path))) { $0.view.array }
         return File(path: path, range: contents.indices, contents: contents)
     }
 
@@ -199,7 +278,12 @@ public struct LiveDirectory {
         throws(StorageError) -> Result
     {
         let file: DiskFile
-        do { file = try disk.open(root + path, for: .reading, permissions: 0) } catch { throw error.missingIfAbsent }
+        do { file = try disk.open(location(path), for: .reading, permissions: 0) } catch {
+            guard isForBackup,
+                let moved = try? disk.open(location(path, isRetired: true), for: .reading, permissions: 0)
+            else { throw error.missingIfAbsent }
+            file = moved
+        }
         defer { disk.close(file) }
         return try body(file)
     }
@@ -208,10 +292,13 @@ public struct LiveDirectory {
 /// Assembles the files that a `LiveDirectory` has listed.
 public struct DirectoryCopy {
     public let path: String
+    private let prepare: (String) -> Void
     private let disk = SystemDisk()
 
-    public init(at path: String) throws(StorageError) {
+    /// `prepare` gets the path of each file before that is created.
+    public init(at path: String, prepare: @escaping (String) -> Void) throws(StorageError) {
         self.path = path
+        self.prepare = prepare
         try disk.makeDirectory(path, permissions: FileNames.directoryPermissions)
     }
 
@@ -224,6 +311,7 @@ public struct DirectoryCopy {
             try? disk.makeDirectory("\(path)/\(name[..<slash])", permissions: FileNames.directoryPermissions)
         }
         let target = "\(path)/\(name)"
+        if offset == 0 { prepare(target) }
         let file = try disk.open(
             target, for: offset == 0 ? .replacing : .writing, permissions: FileNames.filePermissions)
         defer { disk.close(file) }

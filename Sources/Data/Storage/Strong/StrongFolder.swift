@@ -25,6 +25,7 @@ public struct StrongFolder {
     private(set) var places: [EntryPlace] = []
 
     public var label: [UInt8] { checkpoint.label }
+    public var last: LogPosition { outline.last }
     public var lastIndex: Int { outline.last.index }
     public var snapshot: SnapshotMark? { outline.snapshot }
     /// False while a snapshot from another node still lacks the entries that complete it.
@@ -49,9 +50,14 @@ public struct StrongFolder {
 
     /// The keyspaces that have a folder in a data directory, ascending.
     public static func list(in directory: String, on disk: any Disk) throws(StorageError) -> [KeyspaceID] {
+        try list(in: directory, suffix: "", on: disk)
+    }
+
+    static func list(in directory: String, suffix: String, on disk: any Disk) throws(StorageError) -> [KeyspaceID] {
         guard try disk.exists(StrongPaths.rootName, in: directory) else { return [] }
         return try disk.list(FileNames.join(directory, StrongPaths.rootName))
-            .compactMap { $0.utf8.count == 16 ? UInt64($0, radix: 16) : nil }.sorted().map(KeyspaceID.init)
+            .filter { $0.utf8.count == 16 + suffix.utf8.count && $0.hasSuffix(suffix) }
+            .compactMap { UInt64($0.prefix(16), radix: 16) }.sorted().map(KeyspaceID.init)
     }
 
     /// Reads no log.
@@ -80,12 +86,14 @@ public struct StrongFolder {
         (try? disk.copy(of: StrongPaths(folder: path).checkpoint)) != nil
     }
 
-    /// Reads a folder by its path. All entries count as committed, because a voter records a commit only after the
-    /// client has its reply.
+    /// Reads a folder by its path, with `commitAll`.
     public init(salvaging path: String, on disk: any Disk) throws(StorageError) {
         try self.init(StrongPaths(folder: path), on: disk, mayChange: true, faults: [])
-        commit = lastIndex
+        commitAll()
     }
+
+    /// Lets all entries count, because a voter records a commit only after the client has its reply.
+    public mutating func commitAll() { commit = lastIndex }
 
     init(
         _ paths: StrongPaths, from earlier: EarlierCheckpoint? = nil, on disk: any Disk, mayChange: Bool,

@@ -40,6 +40,8 @@ struct StrongPaths {
     var snapshots: String { FileNames.join(folder, FileNames.snapshot) }
     /// A folder has this name while it is created or removed.
     var unfinished: StrongPaths { StrongPaths(folder: folder + FileNames.besideSuffix) }
+    /// A removed folder has this name until a backup has sent it. It is empty if its files had to go earlier.
+    var retired: StrongPaths { StrongPaths(folder: folder + FileNames.retiredSuffix) }
     /// The replacement of a damaged folder, until that is set aside.
     var rebuilt: StrongPaths { StrongPaths(folder: folder + ".rebuilt") }
 

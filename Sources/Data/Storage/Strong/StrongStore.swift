@@ -34,6 +34,7 @@ public final class StrongStore {
     private var busySlots: [Slot] = []
     private var replies: [DiskReply] = []
     private var retention: SnapshotRetention?
+    private var retiresFolders = false
     /// Calls `body` for each lane below `lanes`, and returns when all have finished. With a disk that threads can
     /// share, the caller sets a function that runs them concurrently.
     public var runLanes: (_ lanes: Int, _ body: (Int) -> Void) -> Void = { (0..<$0).forEach($1) }
@@ -146,6 +147,20 @@ public final class StrongStore {
         try scrub()
     }
 
+    /// Call about once a second. The folder of a removed keyspace is kept until it has been `shipped`, which is nil
+    /// if the node sends no backups. On a crowded disk only its name is kept, by which the backup notices the loss.
+    public func releaseRetired(shipped: [KeyspaceID]?, isCrowded: Bool) throws(StorageError) {
+        retiresFolders = shipped != nil
+        for keyspace in try StrongFolder.list(in: directory, suffix: FileNames.retiredSuffix, on: disk) {
+            let paths = StrongPaths(keyspace, in: directory).retired
+            if shipped?.contains(keyspace) != false {
+                try remove(paths)
+            } else if isCrowded || isWaiting {
+                try eraseFiles(of: paths)
+            }
+        }
+    }
+
     /// For an orderly stop. A log on a full disk is left as after a crash.
     public func close() throws(StorageError) {
         for slot in slots where !slot.isFull {
@@ -212,7 +227,7 @@ public final class StrongStore {
         case .remove:
             slot.writer = nil
             slot.unsyncedWriteCount = 0
-            try remove(StrongPaths(slot.keyspace, in: directory))
+            try retire(StrongPaths(slot.keyspace, in: directory))
         case .setAside: try setAside(slot)
         case .copy(let keyspace, let newVoter, let changes):
             try sync(slot)
@@ -347,6 +362,19 @@ public final class StrongStore {
         try disk.syncDirectory(paths.root)
     }
 
+    private func retire(_ paths: StrongPaths) throws(StorageError) {
+        guard retiresFolders, try exists(paths),
+            (try? LogFiles.numbers(in: DataDirectory(folder: paths.folder, on: disk)))?.isEmpty == false
+        else { return try remove(paths) }
+        guard try !exists(paths.retired) else {
+            try eraseFiles(of: paths.retired)
+            return try remove(paths)
+        }
+        probe("a removed keyspace waits for the backup")
+        try disk.rename(paths.folder, to: paths.retired.folder)
+        try disk.syncDirectory(paths.root)
+    }
+
     private func remove(_ paths: StrongPaths) throws(StorageError) {
         try erase(paths.unfinished)
         guard try exists(paths) else { return }
@@ -375,6 +403,11 @@ public final class StrongStore {
 
     private func erase(_ paths: StrongPaths) throws(StorageError) {
         guard try exists(paths) else { return }
+        try eraseFiles(of: paths)
+        try disk.remove(paths.folder)
+    }
+
+    private func eraseFiles(of paths: StrongPaths) throws(StorageError) {
         for name in try disk.list(paths.folder).sorted() {
             let path = FileNames.join(paths.folder, name)
             if path == paths.log || path == paths.snapshots {
@@ -382,7 +415,6 @@ public final class StrongStore {
             }
             try disk.remove(path)
         }
-        try disk.remove(paths.folder)
     }
 
     private func copy(_ source: StrongPaths, to target: StrongPaths, adding changes: [LogChange]) throws(StorageError) {

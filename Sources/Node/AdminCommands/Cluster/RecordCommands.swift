@@ -107,7 +107,7 @@ private func recordStatus(_ call: inout Invocation) throws(CommandError) {
     call.replyMap(outcomes.compactMapValues(\.failure).map { ($0.key, $0.value) })
     call.reply.bulk("rotation-obstacles")
     call.replyMap(records.rotationObstacles.withLock { $0 }.map { ($0.key.rawValue, $0.value) })
-    call.reply.field("backup-shipped-ms", backup.shippedUnixMilliseconds ?? 0)
+    call.reply.field("backup-shipped-ms", backup.shipped?.unixMilliseconds ?? 0)
     call.reply.field("backup-sent-bytes", Int64(backup.sentBytes))
 }
 

@@ -55,6 +55,9 @@ struct HealthFacts {
     /// Without the last report of a peer that has fallen silent, which would pass for a sign of life.
     var peerHealth: [NodeHealth] { peers.filter { !$0.isSilent }.compactMap { peerReports[$0.replica]?.health } }
 
+    var backup: BackupReport { node.cluster.records.backup.withLock { $0 } }
+    var steadyMilliseconds: Int64 { node.process.steadyMilliseconds() }
+
     var recentText: String { "in \(max((recent.milliseconds + 500) / 1000, 1)) s" }
 
     private var figures: [String: Int64] {
@@ -69,6 +72,7 @@ struct HealthFacts {
         }
         figures["lag-ms"] = peers.compactMap(\.lagMilliseconds).max()
         figures["disk-free-mb"] = disk.diskSpace.map { Int64($0.freeBytes >> 20) }
+        figures[BackupReport.ageFigure] = backup.shipped.map { (steadyMilliseconds - $0.monotonicMilliseconds) / 1000 }
         figures["partitions"] = placement?.own.holding.map { Int64($0.held.count) }
         return figures
     }
@@ -103,10 +107,6 @@ extension [Observation] {
     static func when(_ condition: Bool, _ evidence: @autoclosure () -> String) -> [Observation] {
         condition ? [Observation(evidence: evidence())] : []
     }
-}
-
-extension ClusterReport.Peer {
-    var hasAnyLink: Bool { outgoing == "up" || incoming != "down" }
 }
 
 func percentText(_ part: Int, of whole: Int) -> String { "\(Int(Double(part) * 100 / Double(max(whole, part, 1))))%" }

@@ -12,6 +12,16 @@ import A2PeerWire
 
 /// The recovery target.
 public struct PastEnd: Sendable {
+    /// Which writes count by their stamps, although they were logged after the time.
+    public enum LateWrites: Sendable {
+        /// The logs of the other authors are replayed too, each by its own clock.
+        case own
+        /// All but those in a state that also has later writes.
+        case separable
+        case all
+    }
+
+    public let lateWrites: LateWrites
     /// The first millisecond that is excluded.
     public let unixMilliseconds: Int64
     /// By partition, the first excluded frame, which overrides the time. A FLUSHALL reaches each at a different time.
@@ -20,7 +30,8 @@ public struct PastEnd: Sendable {
     /// An upper bound on a flush's delay from one partition to the next.
     public static let flushPauseMillisecondsMax: Int64 = 10_000
 
-    public init(unixMilliseconds: Int64, frames: [Int: Stamp] = [:]) {
+    public init(unixMilliseconds: Int64, frames: [Int: Stamp] = [:], lateWrites: LateWrites = .all) {
+        self.lateWrites = lateWrites
         self.unixMilliseconds = unixMilliseconds
         self.frames = frames
     }
@@ -96,7 +107,9 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
             guard range.contains(partition) else { return }
             if courses[partition].isBefore { return try replayer.replay(record) }
             if flags.contains(.replaces) { courses[partition].phase = .replaced }
-            if courses[partition].phase == .after { try replayLate(state, of: partition, record) }
+            if courses[partition].phase == .after, end.lateWrites != .own {
+                try replayLate(state, of: partition, record)
+            }
         case .keyStates(let partition, _):
             if courses[partition].isBefore { try replayer.replay(record) }
         case .event(.cuts(let cut, _, let fences)):
@@ -137,6 +150,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
     /// Whether a frame that was logged after the target belongs before it.
     private func isLate(_ header: FrameHeader, in record: LogRecord) throws(ReplayFailure) -> Bool {
         guard courses[header.partition].phase == .after, header.stamp < courses[header.partition].end,
+            end.lateWrites != .own || replayer.hasWritten(as: header.origin),
             header.prev == partitions[header.partition].pointee.causal.latestStamp(of: header.origin)
         else { return false }
         // The frames of a transaction have different stamps, but are included all or none.
@@ -177,7 +191,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
         }
         courses[partition].hasDoubt = true
         // A node that had no peers at the target had only its own writes.
-        if course.wasAlone { return }
+        if course.wasAlone || end.lateWrites == .separable { return }
         doubted.formUnion(late.map(\.replica))
         try sifted.keyStates.withView { (states) throws(ReplayFailure) in
             try replayer.replay(.keyStates(partition: partition, states))

@@ -61,6 +61,8 @@ extension Invocation {
                 "TRYAGAIN this node cannot make the budget yet: it is joining or isolated, or the members are forgetting a deleted one"
             )
         }
+        // The other nodes leave unused what this one spends beyond its share.
+        if let left, rule.kind != .budget, let quota = quota(key) { quota.spend(max(quota.remaining - left, 0)) }
     }
 }
 

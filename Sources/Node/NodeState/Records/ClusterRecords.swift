@@ -5,6 +5,8 @@
 ///     key:, revoked:     see `NodeKeyList`
 ///     rotation:SECRET    see `Rotation`
 ///     backup-request     any new value asks each node for a full backup
+///     restore            the backup that is being restored into the cluster
+///     removed:NAME       for each secret that the machine of a removed node has, the digest of its rotation then
 import A2Base
 import A2CRDT
 import A2Keyspace
@@ -16,6 +18,8 @@ public struct ClusterRecords: Equatable, Sendable {
 
     public static var key: ByteView { ByteView("{a2}cluster") }
     public static let backupRequestField = "backup-request"
+    public static let restoreField = "restore"
+    private static let removalPrefix = "removed:"
 
     public init(fields: [String: String] = [:]) { self.fields = fields }
 
@@ -28,6 +32,33 @@ public struct ClusterRecords: Equatable, Sendable {
     public var nodeKeys: NodeKeyList { NodeKeyList(entries: fields) }
 
     public func rotation(of secret: Rotation.Secret) -> Rotation? { fields[secret.field].flatMap(Rotation.init(text:)) }
+
+    private func mark(of secret: Rotation.Secret) -> String {
+        Self.mark(of: secret, digest: Self.digest(of: fields[secret.field] ?? ""))
+    }
+
+    private static func mark(of secret: Rotation.Secret, digest: String) -> String {
+        "\(secret.rawValue)=\(digest.prefix(16))"
+    }
+
+    /// The record that the machine of a removed node has the present values of these secrets. None deletes it.
+    public func removal(of name: String, knowing secrets: [Rotation.Secret]) -> ClusterRecords {
+        ClusterRecords(fields: [Self.removalPrefix + name: secrets.map(mark(of:)).joined(separator: " ")])
+    }
+
+    /// The secrets of removed machines that have not been rotated, or are still accepted during the overlap.
+    public func exposedSecrets(unixMilliseconds: Int64) -> [(name: String, secrets: [Rotation.Secret])] {
+        fields.filter { $0.key.hasPrefix(Self.removalPrefix) }.sorted(by: <).compactMap { field, value in
+            let marks = value.split(separator: " ").map(String.init)
+            let secrets = Rotation.Secret.allCases.filter { secret in
+                guard marks.contains(where: { $0.hasPrefix(secret.rawValue) }) else { return false }
+                guard let rotation = rotation(of: secret), !marks.contains(mark(of: secret)) else { return true }
+                let former = Self.mark(of: secret, digest: rotation.predecessorDigest ?? Self.digest(of: ""))
+                return rotation.overlapEndUnixMilliseconds > unixMilliseconds && marks.contains(former)
+            }
+            return secrets.isEmpty ? nil : (String(field.dropFirst(Self.removalPrefix.count)), secrets)
+        }
+    }
 
     /// Identifies a value in `RecordOutcome`.
     public static func digest(of value: String) -> String { value.withBytes { SHA256.digest($0).hexadecimal } }
@@ -43,7 +74,10 @@ public struct ClusterRecords: Equatable, Sendable {
         if let secret = Rotation.Secret.allCases.first(where: { $0.field == field }) {
             return records.rotation(of: secret) == nil ? "the rotation is malformed" : nil
         }
-        if field == backupRequestField { return nil }
+        if [backupRequestField, restoreField].contains(field) || field.hasPrefix(removalPrefix) {
+            let texts = Array((field + value).utf8)
+            return texts.count <= 512 && texts.allSatisfy { $0 >= 0x20 } ? nil : "the text is too long, or not one line"
+        }
         let digits = String(field.drop { $0 != ":" }.dropFirst())
         guard !records.nodeKeys.entries.isEmpty, PublicKey(text: digits)?.text == digits else { return "no such field" }
         return 1...255 ~= value.utf8.count && value.utf8.allSatisfy { $0 >= 0x20 } ? nil : "a key needs a node's name"
@@ -112,8 +146,10 @@ public struct Rotation: Sendable {
         predecessor = ["digest": .text(ClusterRecords.digest(of: record)), "envelopes": .object(former.envelopes)]
     }
 
+    fileprivate var predecessorDigest: String? { predecessor["digest"]?.string }
+
     public func predecessor(for key: KeyPair) -> (digest: String, secret: String)? {
-        guard let digest = predecessor["digest"]?.string else { return nil }
+        guard let digest = predecessorDigest else { return nil }
         return Self.open(predecessor["envelopes"] ?? .null, with: key).map { (digest, $0) }
     }
 

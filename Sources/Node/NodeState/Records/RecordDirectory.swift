@@ -1,5 +1,7 @@
 /// This node's copy of the `ClusterRecords`, and how far its threads have carried them out.
 import A2Base
+import A2Consensus
+import A2Options
 
 public struct RecordOutcome: Equatable, Sendable {
     /// Of the value that the node has acted on.
@@ -7,19 +9,39 @@ public struct RecordOutcome: Equatable, Sendable {
     public let failure: String?
 }
 
+/// The times are monotonic, unless their name says Unix.
 public struct BackupReport: Sendable {
     /// Since when this node has had to send backups; nil if it does not.
-    public var sinceUnixMilliseconds: Int64?
+    public var sinceMilliseconds: Int64?
+    /// See `BackupState.held`.
+    public var isHeld = false
     /// The store has this node's writes up to this time.
-    public var shippedUnixMilliseconds: Int64?
-    public var fullUnixMilliseconds: Int64?
+    public var shipped: (unixMilliseconds: Int64, monotonicMilliseconds: Int64)?
+    /// The removed keyspaces whose folders the backup no longer needs.
+    public var shippedKeyspaces: [KeyspaceID] = []
+    public var fullMilliseconds: Int64?
     /// Of the full backup that is being sent.
     public var sentBytes = 0
     public var failure: String?
     /// The latest period whose log was dropped before it was sent, in Unix milliseconds.
     public var gap: ClosedRange<Int64>?
+    /// At the last review of the store, the age of the latest time that the cluster's backups could restore.
+    public var restorableLagMilliseconds: Int64 = 0
+    public var forks: [String] = []
+    /// When this node last read its backups back, and what was wrong.
+    public var checkedMilliseconds: Int64?
+    public var damage: String?
+
+    public static let checkMilliseconds: Int64 = 86_400_000
+    /// Among the figures of its health, a node that sends backups has this one.
+    public static let ageFigure = "backup-age-s"
 
     public init() {}
+
+    /// How far the backups may be behind without a finding.
+    public static func patienceMilliseconds(_ settings: Settings) -> Int64 {
+        Int64(settings.integer(.backupLogSeconds)) * 15_000
+    }
 }
 
 public final class RecordDirectory: Sendable {

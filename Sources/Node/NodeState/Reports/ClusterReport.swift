@@ -29,6 +29,8 @@ public struct ClusterReport: Sendable {
         /// Replication lag from this peer, measured by heartbeats. Nil before the first heartbeat and while the
         /// incoming link is not up.
         public var lagMilliseconds: Int64?
+        /// The lead of its wall clock over this node's monotonic clock, less the delay of its last heartbeat.
+        public var clockLeadMilliseconds: Int64?
         public var roundTripMilliseconds: Int64?
         /// Time since anything was received from it; nil if nothing ever was.
         public var silentMilliseconds: Int64?
@@ -68,6 +70,8 @@ public struct ClusterReport: Sendable {
         }
 
         public var isStalled: Bool { health == "stalled" }
+
+        public var hasAnyLink: Bool { outgoing == "up" || incoming != "down" }
 
         /// Both links are up.
         public var isLinked: Bool { outgoing == "up" && incoming == "up" }

@@ -9,6 +9,7 @@
 ///     id(8) orphaned node(1)    nothing                                    that node
 ///     id(8) release node(1)     see `ConversionOrder`                      that node
 ///     id(8) outcome node(1)     see `ConversionOutcome`                    that node
+///     id(8) restored            nothing                                    the restore into a new cluster
 ///
 /// No field but `dropped` has two writers, so the merge of the hash decides nothing. `dropped` wins over the others
 /// and is never removed, so that a node which was away deletes its folder too.
@@ -55,7 +56,7 @@ public enum KeyspaceVote: Equatable, Sendable {
 
 public struct KeyspaceCatalog: Equatable, Sendable {
     public enum Field: UInt8 {
-        case wish, vote, open, heard, dropped, orphaned, release, outcome
+        case wish, vote, open, heard, dropped, orphaned, release, outcome, restored
 
         public func name(of id: KeyspaceID, node: UInt8 = 0) -> [UInt8] {
             var bytes = ByteBuffer(capacity: 16)
@@ -80,6 +81,8 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         public var isDropped = false
         /// A recovery has dropped it, so its voters may have acknowledged writes that the new keyspace lacks.
         public var isSuperseded = false
+        /// Its voters belong to another cluster, so the node recovers it without an operator.
+        public var isRestored = false
         /// All its fields but `dropped`.
         public var fieldNames: [[UInt8]] = []
 
@@ -153,6 +156,7 @@ public struct KeyspaceCatalog: Equatable, Sendable {
             let order = ConversionOrder(reading: &reader)
             if order.attempt > (entries[index].release?.attempt ?? 0) { entries[index].release = order }
         case .outcome: entries[index].outcomes[field[9]] = ConversionOutcome(decoding: value)
+        case .restored: entries[index].isRestored = true
         case .dropped:
             entries[index].isDropped = true
             entries[index].isSuperseded = !value.isEmpty

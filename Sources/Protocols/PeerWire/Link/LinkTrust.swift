@@ -18,6 +18,11 @@ public struct NodeKeyList: Equatable, Sendable {
 
     public var text: String { entries.map { "\($0.key) \($0.value)\n" }.sorted().joined() }
 
+    /// Valid or revoked.
+    public var allKeys: [PublicKey] {
+        Set(entries.keys.map { String($0.drop { $0 != ":" }.dropFirst()) }).sorted().compactMap(PublicKey.init(text:))
+    }
+
     public func isRevoked(_ key: PublicKey) -> Bool { entries["revoked:" + key.text] != nil }
 
     public func isValid(_ key: PublicKey) -> Bool { entries["key:" + key.text] != nil && !isRevoked(key) }

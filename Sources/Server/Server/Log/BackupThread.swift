@@ -1,11 +1,12 @@
 /// The thread that sends this node's backups.
 ///
 /// Each node follows the schedule by itself, so a dead node stops no other. The thread only reads files that the node
-/// writes anyway: no client waits for the store, and no log is kept for it.
+/// writes anyway, so no client waits for the store.
 import A2Backlog
 import A2Backup
 import A2Base
 import A2Consensus
+import A2Health
 import A2NodeState
 import A2OS
 import A2Options
@@ -24,23 +25,44 @@ final class BackupThread {
     private let node: Node
     private let log: LogControl?
     private let logger: Logger
-    private var opened: (destination: Destination, store: any ObjectStore)?
+    private let processStartMilliseconds: Int64
+    private let dataPath: String
+    private var state: BackupState?
+    private var clock = BackupClock()
+    private var opened: (destination: Destination, upkeep: BackupUpkeep)?
     private var writer: BackupWriter?
+    /// The last backup that could not be continued.
+    private var abandoned: BackupIndex?
     /// The value of `ClusterRecords.backupRequestField` when `writer` began.
     private var servedRequest: String?
-    private var gapStartUnixMilliseconds: Int64?
-    private var expiredObjects: ArraySlice<String> = []
+    /// These times are monotonic.
+    private var lastFullMilliseconds: Int64 = 0
     private var lastShipmentMilliseconds: Int64 = 0
     private var nextFullAttemptMilliseconds: Int64 = 0
+    private var indexMissingSinceMilliseconds: Int64?
     private var warnings = LogLimiter(intervalMilliseconds: 60_000)
 
-    init(_ node: Node, log: LogControl?, logger: Logger) {
+    /// By then a node has measured the clocks of its peers, and has their reports of health.
+    private static let settlingMilliseconds: Int64 = 3000
+
+    init(_ node: Node, log: LogControl?, logger: Logger, processStartMilliseconds: Int64) {
         self.node = node
         self.log = log
         self.logger = logger
+        self.processStartMilliseconds = processStartMilliseconds
+        dataPath = node.settings.text(.dataDir)
+        state = log == nil ? nil : BackupState(in: dataPath)
+    }
+
+    /// See `VotingControl.Host.takeShippedKeyspaces`. Just after a start, the cluster's settings are only in the records.
+    static func takeShippedKeyspaces(of node: Node) -> [KeyspaceID]? {
+        let records = node.cluster.records
+        guard !(records.current.setting(.backupTo) ?? node.settings.text(.backupTo)).isEmpty else { return nil }
+        return records.backup.withLock { $0.isHeld ? nil : exchange(&$0.shippedKeyspaces, with: []) }
     }
 
     private var records: RecordDirectory { node.cluster.records }
+    private var peers: [ClusterReport.Peer] { node.cluster.withLock { $0.peers } }
 
     /// A new schedule comes with a request, and both together must cause one backup, to the new store. So this waits
     /// until the main thread has applied the settings in the records.
@@ -88,44 +110,100 @@ final class BackupThread {
             if !node.isLoading { noteOutcome(of: request, failure: "it has no store for backups") }
             return close()
         }
-        let now = SystemClock.wallMilliseconds
-        records.backup.withLock { $0.sinceUnixMilliseconds = $0.sinceUnixMilliseconds ?? now }
+        guard log == nil || maySend(request: request ?? "") else { return }
+        let now = SystemClock.monotonicMilliseconds
+        records.backup.withLock { $0.sinceMilliseconds = $0.sinceMilliseconds ?? now }
         guard log != nil else { throw BackupFailure.refused("a node with --ephemeral has no files to back up") }
-        let store = try opened?.store ?? destination.location.open()
-        opened = (destination, store)
-        try shipIfDue()
-        let dueUnixMilliseconds = (writer?.index.fromUnixMilliseconds ?? 0) + milliseconds(.backupEverySeconds)
-        if now >= dueUnixMilliseconds || request != servedRequest, node.startupObstacle == nil,
-            SystemClock.monotonicMilliseconds >= nextFullAttemptMilliseconds
-        {
-            try sendFull(to: store, destination)
+        let upkeep =
+            try opened?.upkeep
+            ?? BackupUpkeep(node, store: destination.location.open(), clusterID: destination.clusterID)
+        opened = (destination, upkeep)
+        // Retention comes first, because nothing else succeeds in a full store.
+        let isFullDue =
+            (writer == nil || now - lastFullMilliseconds >= milliseconds(.backupEverySeconds)
+                || request != servedRequest)
+            && node.startupObstacle == nil && now >= nextFullAttemptMilliseconds
+        let review = Result { try upkeep.reviewIfDue(isUrgent: isFullDue, unixMilliseconds: readClock()) }
+        try shipIfDue(isRequested: request != servedRequest)
+        try review.get()
+        if isFullDue {
+            try sendFull(upkeep, destination)
             servedRequest = request
             noteOutcome(of: request, failure: nil)
-            expiredObjects = try BackupCatalog(store, clusterID: destination.clusterID)
-                .expire(beforeUnixMilliseconds: now - milliseconds(.backupKeepSeconds), by: node.id)[...]
         }
-        try removeExpired(from: store)
+        guard let current = writer?.index,
+            let damaged = try upkeep.checkIfDue(current, meanwhile: { try shipIfDue() })
+        else { return }
+        logger.warning("a backup of this node is damaged; check the store", ["reason": .text(damaged.reason)])
+        if damaged.id == writer?.index.id { abandon(reason: damaged.reason) }
+    }
+
+    /// A copy of a cluster that was made for a test must not send into the store of the original. Nor must the nodes
+    /// that join it.
+    private func maySend(request: String) -> Bool {
+        let now = SystemClock.monotonicMilliseconds
+        if opened == nil, node.memberNodes.count > 1, now - processStartMilliseconds < Self.settlingMilliseconds {
+            return false
+        }
+        if case .sending = state { return true }
+        let reports = node.health.peerReports(nowMilliseconds: now).mapValues(\.health)
+        if state == nil, opened == nil {
+            if peers.contains(where: { $0.isLinked && reports[$0.replica] == nil }) { return false }
+            if reports.values.contains(where: { $0.has(.backupHeld) }) { save(.held(request: request)) }
+        }
+        let isHeld =
+            state == .held(request: request) && !reports.values.contains { $0.figures[BackupReport.ageFigure] != nil }
+        records.backup.withLock { $0.isHeld = isHeld }
+        return !isHeld
+    }
+
+    /// A full disk must not stop the backups. The next start then finds a state that is too old, and leaves a gap.
+    private func save(_ new: BackupState) {
+        state = new
+        try? new.write(in: dataPath)
     }
 
     private func milliseconds(_ option: Option) -> Int64 { Int64(node.settings.integer(option)) * 1000 }
 
+    private func readClock() -> Int64 {
+        let now = SystemClock.monotonicMilliseconds
+        clock.follow(
+            own: SystemClock.wallMilliseconds - now,
+            peers: peers.filter(\.isPresent).compactMap(\.clockLeadMilliseconds),
+            nowMilliseconds: now)
+        return clock.time(atMonotonic: now)
+    }
+
     private func close() {
         opened = nil
         writer = nil
-        gapStartUnixMilliseconds = nil
-        expiredObjects = []
+        abandoned = nil
         records.backup.withLock { $0 = BackupReport() }
     }
 
-    private func sendFull(to store: any ObjectStore, _ destination: Destination) throws {
-        // This fails early, before the files are read, if the store is away.
-        _ = try store.list("index")
+    // MARK: Sending
+
+    private var sentPosition: BackupPosition? {
+        guard case .sending(let id, let count) = state else { return nil }
+        return BackupPosition(id: id, shipmentCount: count)
+    }
+
+    private func sendFull(_ upkeep: BackupUpkeep, _ destination: Destination) throws {
         // A backup that keeps failing near its end must not occupy the network all the time.
         let started = SystemClock.monotonicMilliseconds
         defer { nextFullAttemptMilliseconds = 2 * SystemClock.monotonicMilliseconds - started }
+        let own = upkeep.backups.filter { $0.node == destination.node }
+        let previous = writer?.index ?? abandoned ?? own.first { $0.precedes(sentPosition) }
+        var index = BackupIndex(
+            clusterID: destination.clusterID, node: destination.node, nodeName: node.name,
+            fromUnixMilliseconds: readClock())
+        index.sequence = ((own + [previous].compactMap(\.self)).map(\.sequence).max() ?? 0) + 1
+        let keyPath = node.settings.text(.peerKeyFile)
+        let keys = BackupKeys(
+            encryption: destination.key,
+            signing: keyPath.isEmpty ? nil : KeyPair(text: try Files.firstLine(of: keyPath)))
         var next = try BackupWriter(
-            of: node.settings.text(.dataDir), owner: (destination.clusterID, destination.node, node.name),
-            holding: scope.partitions, to: store, key: destination.key
+            index, of: dataPath, after: previous, scope: observeScope(), to: upkeep.store, keys: keys
         ) { sentBytes in
             guard self.destination(in: node.settings) == destination else {
                 throw BackupFailure.refused("the schedule has changed")
@@ -133,77 +211,100 @@ final class BackupThread {
             records.backup.withLock { $0.sentBytes = sentBytes }
             try shipIfDue()
         }
-        let time = try awaitFiles(after: next.index.fromUnixMilliseconds)
-        try continueBackup(untilUnixMilliseconds: time)
-        try next.ship(untilUnixMilliseconds: time, scope: scope)
+        probe("a full backup is stored, and its index is not")
+        if next.index.scopes.isEmpty { try? ship() }
+        next.index.predecessor = sentPosition
+        let start = next.index.startUnixMilliseconds
+        let gap = abandoned.take().flatMap { $0.untilUnixMilliseconds < start ? $0.untilUnixMilliseconds...start : nil }
         writer = next
-        let from = next.index.fromUnixMilliseconds
-        let gap = gapStartUnixMilliseconds.take().flatMap { $0 < from ? $0...from : nil }
+        lastFullMilliseconds = started
         records.backup.withLock {
-            $0.fullUnixMilliseconds = from
+            $0.fullMilliseconds = started
             $0.gap = gap ?? $0.gap
         }
-        noteShipped(untilUnixMilliseconds: time)
+        try ship()
         logger.notice("full backup sent", ["backup": .text(next.index.id), "bytes": .number(next.index.bytes)])
     }
 
-    private func shipIfDue() throws {
+    private func shipIfDue(isRequested: Bool = false) throws {
         let now = SystemClock.monotonicMilliseconds
-        guard let writer, now - lastShipmentMilliseconds >= milliseconds(.backupLogSeconds) else { return }
+        let interval = milliseconds(.backupLogSeconds)
+        guard let writer, now - lastShipmentMilliseconds >= interval else { return }
         lastShipmentMilliseconds = now
-        guard try writer.isInStore() else { return abandon(reason: "its index is no longer in the store") }
-        try continueBackup(untilUnixMilliseconds: try awaitFiles(after: writer.index.untilUnixMilliseconds))
+        if try writer.isInStore() {
+            indexMissingSinceMilliseconds = nil
+            return try ship()
+        }
+        // A volume that is not mounted looks empty.
+        let since = indexMissingSinceMilliseconds ?? now
+        indexMissingSinceMilliseconds = since
+        let reason = "the index of its backup is no longer in the store"
+        guard isRequested || now - since >= 10 * interval else { throw BackupFailure.unavailable(reason) }
+        abandon(reason: reason)
     }
 
-    private func continueBackup(untilUnixMilliseconds time: Int64) throws {
-        guard writer != nil else { return }
-        let scope = scope
+    private func ship() throws {
+        guard var current = writer else { return }
         do {
-            try writer?.ship(untilUnixMilliseconds: time, scope: scope)
-            noteShipped(untilUnixMilliseconds: time)
-        } catch let error as StorageError where error.isCorruption { abandon(reason: error.withoutAdvice) }
+            defer { writer = current }
+            try current.resume()
+            let time = readClock()
+            guard time > current.index.untilUnixMilliseconds - 1000 else {
+                throw BackupFailure.damaged("the clock has been set back")
+            }
+            guard log?.awaitFiles(of: node, timeoutMilliseconds: 30_000) == true else {
+                throw BackupFailure.unavailable("the latest writes have not reached this node's disk")
+            }
+            current.index.intervalMilliseconds = milliseconds(.backupLogSeconds)
+            noteKeys(in: &current.index, unixMilliseconds: time)
+            try current.ship(untilUnixMilliseconds: time, scope: observeScope(), clock: clock) {
+                save(.sending(id: $0.id, shipmentCount: $0.shipmentCount))
+            }
+        } catch let error as StorageError where error.isCorruption && error.path.hasPrefix(dataPath) {
+            return abandon(reason: error.withoutAdvice)
+        } catch BackupFailure.damaged(let reason) { return abandon(reason: reason) }
+        records.backup.withLock {
+            $0.shipped = (current.index.untilUnixMilliseconds, SystemClock.monotonicMilliseconds)
+            $0.shippedKeyspaces = current.shippedKeyspaces
+            $0.failure = nil
+        }
     }
 
     private func abandon(reason: String) {
-        gapStartUnixMilliseconds = writer.take()?.index.untilUnixMilliseconds
+        probe("a backup cannot be continued")
+        abandoned = writer.take()?.index
+        indexMissingSinceMilliseconds = nil
         logger.warning(
             "the backup cannot be continued, so this node sends a new full one; a2 backup list shows any gap",
             ["reason": .text(reason)])
     }
 
-    /// Returns a time before which all writes are in the files.
-    private func awaitFiles(after earlier: Int64) throws -> Int64 {
-        let time = max(SystemClock.wallMilliseconds, earlier + 1)
-        if log?.awaitFiles(of: node, timeoutMilliseconds: 30_000) == true { return time }
-        throw BackupFailure.unavailable("the latest writes have not reached this node's disk")
+    private func noteKeys(in index: inout BackupIndex, unixMilliseconds: Int64) {
+        let list = records.current.nodeKeys
+        index.knownKeys = list.allKeys.map(BackupIndex.id)
+        for id in list.allKeys.filter(list.isRevoked).map(BackupIndex.id) where index.revokedKeys[id] == nil {
+            index.revokedKeys[id] = unixMilliseconds
+        }
     }
 
-    private var scope: BackupScope {
+    private func observeScope() -> BackupScope {
         var scope = BackupScope()
-        let holding = node.cluster.holdings.view.own
+        _ = readClock()
+        let reading = clock.takeReading()
+        scope.clockLeadMilliseconds = reading.clockLeadMilliseconds
+        scope.uncertaintyMilliseconds = reading.uncertaintyMilliseconds
         // A node that was removed no longer receives the cluster's writes.
         guard node[gate: .barred] == nil, node[gate: .membershipInDoubt] == nil else { return scope }
+        let holding = node.cluster.holdings.view.own
+        let peers = peers
         scope.partitions = holding.takingClients.union(holding.complete)
         scope.allKeyspaces = node.cluster.keyspaces.contents.catalog.entries.filter(\.holdsKeys).map(\.id.description)
-        let copies = node.process.keyspaceStatuses().filter { $0.role != .forwarder && $0.commit > 0 }
-        scope.heldKeyspaces = copies.map(\.keyspace.description).sorted()
         scope.members = node.memberNodes
-        return scope
-    }
-
-    /// For half a second at a time, so that shipments continue. After a failure, the next full backup tries again.
-    private func removeExpired(from store: any ObjectStore) throws {
-        let deadline = SystemClock.monotonicMilliseconds + 500
-        var rest = exchange(&expiredObjects, with: [])
-        while SystemClock.monotonicMilliseconds < deadline, let name = rest.popFirst() { try store.remove(name) }
-        expiredObjects = rest
-    }
-
-    private func noteShipped(untilUnixMilliseconds time: Int64) {
-        records.backup.withLock {
-            $0.shippedUnixMilliseconds = time
-            $0.failure = nil
+        scope.silentMembers = scope.members.filter { id in
+            id != node.id && !peers.contains { $0.node == id && $0.isPresent && $0.hasAnyLink }
         }
+        scope.formerMembers = Set(peers.map(\.node)).subtracting(scope.members).sorted()
+        return scope
     }
 
     private func noteOutcome(of request: String?, failure: String?) {

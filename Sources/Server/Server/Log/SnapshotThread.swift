@@ -91,7 +91,8 @@ final class SnapshotThread {
     /// Deletes the oldest snapshot and its log if the settings no longer retain them. One at a time, because the log
     /// stalls while it deletes segments, and the free space shows only afterwards.
     private func dropOldest() {
-        let (retention, isCutShort) = SnapshotRetention.current(shared.node, diskUsedPercent: store.diskUsedPercent)
+        let (retention, isCrowded) = SnapshotRetention.current(shared.node, diskUsedPercent: store.diskUsedPercent)
+        let isCutShort = isCrowded && shared.node.settings.integer(.snapshotKeepHours) > 0
         let kept = store.kept
         let logEnd = log.endPosition.load(ordering: .acquiring)
         let reach = retention.reachUnixMilliseconds(
@@ -231,8 +232,8 @@ final class SnapshotThread {
 }
 
 extension SnapshotRetention {
-    /// `isCutShort`: the disk has no room for snapshot-keep-hours.
-    static func current(_ node: Node, diskUsedPercent: Int) -> (retention: SnapshotRetention, isCutShort: Bool) {
+    /// `isCrowded`: the disk has no room for history.
+    static func current(_ node: Node, diskUsedPercent: Int) -> (retention: SnapshotRetention, isCrowded: Bool) {
         let settings = node.settings
         let hours = Int64(settings.integer(.snapshotKeepHours))
         let isPressed = node.persistence.withLock { $0.diskIsPressed || $0.diskIsFull }
@@ -242,6 +243,6 @@ extension SnapshotRetention {
             count: isPressed ? 1 : settings.integer(.snapshotKeep), reachUnixMilliseconds: reach)
         retention.ratio = settings.integer(.snapshotKeepRatio)
         retention.floorBytes = settings.integer(.snapshotKeepBytes)
-        return (retention, isCrowded && hours > 0)
+        return (retention, isCrowded)
     }
 }

@@ -119,8 +119,10 @@ final class Operations {
     /// Most nodes never need the thread. If it cannot start, the next call tries again.
     func startBackupsIfScheduled() {
         guard backupThread == nil, !shared.node.settings.text(.backupTo).isEmpty else { return }
-        backupThread = try? Thread.start(name: "a2-backup") { [shared] in
-            BackupThread(shared.node, log: shared.log, logger: shared.logger).run()
+        backupThread = try? Thread.start(name: "a2-backup") { [shared, startMilliseconds] in
+            BackupThread(
+                shared.node, log: shared.log, logger: shared.logger, processStartMilliseconds: startMilliseconds
+            ).run()
         }
     }
 

@@ -85,7 +85,8 @@ final class ProcessState: Sendable {
                 identity: { (node.id, node.settings.text(.region)) },
                 electionMilliseconds: { node.cluster.keyspaces.electionMilliseconds },
                 scrubSeconds: { node.settings.integer(.scrubInterval) },
-                retention: { SnapshotRetention.current(node, diskUsedPercent: $0).retention },
+                retention: { SnapshotRetention.current(node, diskUsedPercent: $0) },
+                takeShippedKeyspaces: { BackupThread.takeShippedKeyspaces(of: node) },
                 directory: directory,
                 peers: peers,
                 logger: logger))

@@ -27,7 +27,9 @@ final class VotingControl: Sendable {
         let identity: @Sendable () -> (node: UInt8, region: String)
         let electionMilliseconds: @Sendable () -> Int64
         let scrubSeconds: @Sendable () -> Int
-        let retention: @Sendable (_ diskUsedPercent: Int) -> SnapshotRetention
+        let retention: @Sendable (_ diskUsedPercent: Int) -> (retention: SnapshotRetention, isCrowded: Bool)
+        /// The removed keyspaces whose folders the backup no longer needs. Nil if the node sends no backups.
+        let takeShippedKeyspaces: @Sendable () -> [KeyspaceID]?
         /// Nil on a node without a disk.
         let directory: String?
         let peers: PeerControl
@@ -121,7 +123,11 @@ final class VotingControl: Sendable {
             if case let now = SystemClock.monotonicMilliseconds, now >= maintenanceMilliseconds {
                 maintenanceMilliseconds = now + 1000
                 if scrubs.takeDue(intervalSeconds: host.scrubSeconds()) { store.beginScrub() }
-                try store.maintain(host.directory.map { host.retention(MachineFacts.diskUsedPercent($0) ?? 0) })
+                let history = host.directory.map { host.retention(MachineFacts.diskUsedPercent($0) ?? 0) }
+                try store.maintain(history?.retention)
+                if let history {
+                    try store.releaseRetired(shipped: host.takeShippedKeyspaces(), isCrowded: history.isCrowded)
+                }
             }
             diskMailbox.wakeUp.wait(timeoutMilliseconds: store.isWaiting ? 250 : 1000)
             var requests: [DiskRequest] = []

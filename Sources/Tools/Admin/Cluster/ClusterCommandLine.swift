@@ -132,6 +132,8 @@ extension Subcommand {
                 "force",
                 "Expel the node although another member is unreachable too, or it has the only copy of a partition."),
             CommandFlag("stopped", "The unreachable node is known to be stopped: release its quota shares at once."),
+            CommandFlag(
+                "keep-secrets", "Its machine is trusted: do not offer to rotate the secrets, and report no finding."),
         ] + SharedFlags.asking + online + [SharedFlags.json],
         description:
             "A running node rejects further writes, hands its own over to the other members, leaves and is shut "

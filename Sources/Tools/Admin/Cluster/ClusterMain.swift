@@ -62,15 +62,3 @@ public enum ClusterMain {
         return ExitStatus.success
     }
 }
-
-extension Tool {
-    /// Asks before a change that cannot be undone, unless --yes is given.
-    func confirm(_ consequence: String, question: String) throws(ToolFailure) {
-        if has("yes") { return }
-        guard Terminal.isTerminal(0), !has("no-input") else { throw .refused("\(consequence) Add --yes to confirm") }
-        Terminal.printError("\(consequence)\n\(question) (yes/no) ")
-        guard ["y", "yes"].contains(readLine()?.lowercased() ?? "") else {
-            throw .refused("not confirmed. Nothing was changed")
-        }
-    }
-}

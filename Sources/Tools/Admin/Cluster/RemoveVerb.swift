@@ -17,8 +17,18 @@ enum RemoveVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         let survey = try MemberSurvey(tool)
         let name = tool.arguments.operands[0]
+        if (try? survey.member(name)) == nil, tool.has("keep-secrets"), try forgetSecrets(of: name, at: survey.first) {
+            if tool.isJSON {
+                tool.printJSON(document: [
+                    "name": .text(name), "membership": .text("none"), "key-revoked": .boolean(false),
+                ])
+            } else {
+                tool.print("\(name) is not a member. Its machine may keep the secrets.")
+            }
+            return ExitStatus.success
+        }
         // An earlier removal was interrupted, or an invited machine has never joined.
-        if (try? survey.member(name)) == nil, try revokeKeys(of: name, at: survey.first) {
+        if (try? survey.member(name)) == nil, try revokeKeys(of: name, at: survey.first, tool) {
             if tool.isJSON {
                 tool.printJSON(document: [
                     "name": .text(name), "membership": .text("none"), "key-revoked": .boolean(true),
@@ -32,7 +42,7 @@ enum RemoveVerb {
         guard survey.members.count > 1 else { throw refusal("\(member.name) is the only member: stop it instead") }
         let drains = member.info != nil && survey.hasLink(member)
         let witness = drains ? try drain(member, survey, tool) : try expel(member, survey, tool)
-        let isRevoked = try revokeKeys(of: member.name, at: witness)
+        let isRevoked = try revokeKeys(of: member.name, at: witness, tool)
         if tool.isJSON {
             tool.printJSON { json in
                 json.field("name", member.name)
@@ -47,21 +57,55 @@ enum RemoveVerb {
         if !tool.isJSON {
             tool.print("No node of that name can join until 'a2 cluster add \(member.name)'.")
             if isRevoked { tool.print("Its key was revoked.") }
-            tool.print(
-                "Its machine still has the password and other secrets. Unless you trust it, see: a2 help security")
+            try offerRotation(of: member.name, at: witness, tool)
         }
         return ExitStatus.success
     }
 
     /// Returns false if no valid key has that name.
-    private static func revokeKeys(of name: String, at witness: SurveyedMember) throws -> Bool {
+    private static func revokeKeys(of name: String, at witness: SurveyedMember, _ tool: Tool) throws -> Bool {
         let session = try ClusterSession(connect(witness))
-        let before = try session.records().nodeKeys
-        var keys = before
+        let records = try session.records()
+        var keys = records.nodeKeys
         keys.revoke(name: name)
-        guard keys != before else { return false }
-        try session.store(ClusterRecords(fields: keys.entries.filter { before.entries[$0.key] == nil }))
+        guard keys != records.nodeKeys else { return false }
+        try session.store(ClusterRecords(fields: keys.entries.filter { records.fields[$0.key] == nil }))
+        guard !tool.has("keep-secrets"), let status = try session.status(of: session.members[0]) else { return true }
+        // The peer secret admits no node where invitations are required.
+        let secrets = Rotation.Secret.allCases.filter {
+            status.reply["rotation-obstacles"]?[$0.rawValue] == nil
+                && ($0 != .peerSecret || status.option(.peerAdmission) == "secret")
+        }
+        // Release 0.10 has no such record.
+        try? session.store(records.removal(of: name, knowing: secrets))
         return true
+    }
+
+    /// Returns false if the cluster reports no secrets of that machine.
+    private static func forgetSecrets(of name: String, at witness: SurveyedMember) throws -> Bool {
+        let session = try ClusterSession(connect(witness))
+        let records = try session.records()
+        let removal = records.removal(of: name, knowing: [])
+        guard removal.fields.keys.contains(where: { records.fields[$0] != nil }) else { return false }
+        try session.store(removal)
+        return true
+    }
+
+    private static func offerRotation(of name: String, at witness: SurveyedMember, _ tool: Tool) throws {
+        if tool.has("keep-secrets") { return }
+        let session = try ClusterSession(connect(witness))
+        let exposed = try session.records().exposedSecrets(unixMilliseconds: SystemClock.wallMilliseconds)
+        guard let secrets = exposed.first(where: { $0.name == name })?.secrets else {
+            return tool.print(
+                "Its machine still has the password and other secrets. Unless you trust it, see: a2 help security")
+        }
+        tool.print("Its machine still has secrets with which it can come back. Unless you trust it, rotate them:")
+        for secret in secrets {
+            let output = secret == .peerSecret ? "" : " -o new-\(secret == .password ? "password" : "ca.crt")"
+            tool.print("  a2 cluster rotate \(secret.rawValue) --overlap 1h\(output)")
+        }
+        tool.print(
+            "Applications need the new files within that hour. To decline: a2 cluster remove \(name) --keep-secrets")
     }
 
     private static func refusal(_ reason: String) -> ToolFailure { .refused(reason + ". Nothing was changed") }

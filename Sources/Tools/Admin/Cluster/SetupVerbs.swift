@@ -96,12 +96,18 @@ enum SetupVerbs {
         setup.set(.cluster, .text(clusterName))
     }
 
-    /// The voters of a restored keyspace belong to the old cluster, so they can never answer in this one.
-    private static func recoverKeyspaces(_ setup: NodeSetup, _ tool: Tool) throws {
+    /// The node becomes the first voter of each restored keyspace, which takes a moment.
+    private static func awaitKeyspaces(_ setup: NodeSetup) throws {
         let connection = try NodeAccess.connect(setup.localEndpoint(), tool: "cluster")
-        for name in (try connection.ask("A2.KEYSPACE", "LIST").elements ?? []).compactMap({ $0["name"]?.text }) {
-            _ = try connection.ask("A2.KEYSPACE", "RECOVER", name, "FORCE")
-            tool.note("strong keyspace \(name): done, this node is its first voter")
+        let deadline = SystemClock.monotonicMilliseconds + 300_000
+        while let waiting = try connection.ask("A2.KEYSPACE", "LIST").elements?.first(where: {
+            $0["owner"]?.integer == nil
+        }) {
+            guard SystemClock.monotonicMilliseconds < deadline else {
+                throw ToolFailure.refused(
+                    "the node runs, but its strong keyspace \(waiting["name"]?.text ?? "") does not serve: see its log")
+            }
+            MachineFacts.pause(milliseconds: 50)
         }
     }
 
@@ -112,7 +118,7 @@ enum SetupVerbs {
         if process != nil, tool.verb == "init" {
             let mark = FoundingMark.path(besideConfiguration: setup.configurationPath)
             try Files.replace(mark, with: Array(FoundingMark.text.utf8))
-            if tool.has("from") { try recoverKeyspaces(setup, tool) }
+            if tool.has("from") { try awaitKeyspaces(setup) }
         }
         let settings = setup.settings
         let address = Endpoint(

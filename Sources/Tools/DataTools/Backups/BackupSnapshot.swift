@@ -9,128 +9,58 @@ import A2Options
 import A2Storage
 import A2ToolSupport
 
-extension Tool {
-    public func backupLocation() throws -> BackupLocation {
-        guard let location = BackupLocation(try operand(0, "STORE")) else {
-            throw UsageError("STORE must be " + BackupLocation.syntax)
-        }
-        return location
-    }
-}
-
-extension KeyPair {
-    public init(file path: String) throws {
-        guard let key = KeyPair(text: try Files.firstLine(of: path)) else {
-            throw UsageError("\(path) is not a key file: 'a2 backup key FILE' creates one")
-        }
-        self = key
-    }
-}
-
-/// The backups that the flags select.
-struct BackupChoice {
-    let catalog: BackupCatalog
-    let timeline: BackupTimeline
-    let keys: [KeyPair]
-    let unixMilliseconds: Int64
-
-    init(_ tool: Tool) throws {
-        keys = try tool.arguments.values("key-file").map(KeyPair.init(file:))
-        let until = try tool.value("until").map {
-            try TimeText.past($0, flag: "until", now: SystemClock.wallMilliseconds)
-        }
-        let ignored = tool.arguments.values("without")
-        catalog = try BackupCatalog(tool.backupLocation().open(), clusterID: tool.value("cluster-id") ?? "")
-        // Without that index, the restore might silently stop at an earlier time.
-        if let (id, reason) = catalog.damage.filter({ !ignored.contains($0.key) }).min(by: <) {
-            throw Self.damage(reason, in: id)
-        }
-        timeline = BackupTimeline(catalog.backups.filter { !ignored.contains($0.id) })
-        let clusters = Set(timeline.backups.map(\.clusterID)).sorted()
-        guard clusters.count <= 1 else {
-            throw ToolFailure.refused(
-                "the store has backups of the clusters \(clusters.joined(separator: ", ")): see a2 backup list, and choose one with --cluster-id"
-            )
-        }
-        guard let latest = timeline.latestCompleteUnixMilliseconds else {
-            throw ToolFailure.refused("the store has no complete backup")
-        }
-        let time = until ?? latest
-        unixMilliseconds = time
-        guard !timeline.isComplete(at: time) else { return }
-        let periods = timeline.completePeriods
-        let nearest = [
-            periods.last { $0.upperBound < time }?.upperBound, periods.first { $0.lowerBound > time }?.lowerBound,
-        ].compactMap { $0 }
-        throw ToolFailure.refused(
-            "\(TimeText.utc(time)) is \(nearest.count == 2 ? "in a gap of" : "outside") the backups. The nearest that can be restored: "
-                + nearest.map { TimeText.utc($0) }.joined(separator: " or "))
-    }
-
-    private static func damage(_ reason: String, in id: String) -> ToolFailure {
-        .corrupt("\(reason). Nothing was changed. To use only the other backups, add --without \(id)")
-    }
-
-    func unpack(_ backup: BackupIndex, untilUnixMilliseconds time: Int64, into copy: DirectoryCopy?, _ tool: Tool)
-        throws
-    {
-        let progress = Progress(tool, "fetching the backup of \(backup.nodeName)")
-        defer { progress.end() }
-        var bytes = 0
-        do {
-            try catalog.unpack(backup, untilUnixMilliseconds: time, keys: keys, into: copy) {
-                bytes += $0
-                progress.show(String(humanBytes: bytes))
-            }
-        } catch BackupFailure.damaged(let reason) { throw Self.damage(reason, in: backup.id) }
-    }
-}
-
 struct BackupSnapshot: SnapshotSource {
-    let past: PastSnapshot
-    let keyspaces: [OpenKeyspace]
+    let history: ClusterHistory
+    private(set) var keyspaces: [OpenKeyspace] = []
+    private let past: PastSnapshot
     private let renewed: RenewedSnapshot
-    private let strong: PastStrongKeys
-    private let acceptsDoubt: Bool
-
-    /// A node logs a peer's write, or the commit of a strong one, some time after it was made.
-    private static let lateWritesMilliseconds: Int64 = 60_000
+    private var strongKeys = StrongKeys()
 
     var name: String { "the backup" }
     var description: SnapshotDescription { renewed.description }
 
-    init(_ choice: BackupChoice, acceptsDoubt: Bool, _ tool: Tool) throws {
-        self.acceptsDoubt = acceptsDoubt
-        let time = choice.unixMilliseconds
-        let history = ClusterHistory()
-        for backup in choice.timeline.sources(at: time) {
-            let copy = try DirectoryCopy(at: history.temporaryPath())
-            try choice.unpack(backup, untilUnixMilliseconds: time + Self.lateWritesMilliseconds, into: copy, tool)
-            try history.add(copy.path, named: "the backup \(backup.id)", endsEarly: backup.untilUnixMilliseconds < time)
-            guard backup.untilUnixMilliseconds < time - 10_000 else { continue }
-            tool.warn(
-                "the backup of \(backup.nodeName) ends at \(TimeText.utc(backup.untilUnixMilliseconds)): its later writes are "
-                    + "restored only if they reached another node")
-        }
-        guard !history.sources.isEmpty else { throw ToolFailure.corrupt("the backup names no member") }
-        let moment = UndoMoment(end: PastEnd(unixMilliseconds: time))
+    init(_ choice: inout BackupChoice, _ tool: Tool) throws {
+        history = try choice.fetch()
+        let point = choice.point
+        let moment = UndoMoment(end: PastEnd(unixMilliseconds: point.unixMilliseconds))
         past = try PastSnapshot(history, keyspaces: [], moment: moment, keys: KeySelection(), tool: tool)
-        keyspaces = try OpenKeyspace.all(in: past.state(OpenKeyspace.catalogPartition), refusesConversion: true)
-        renewed = try RenewedSnapshot(past, nowMilliseconds: SystemClock.wallMilliseconds)
-        // A backup still has the folder of a keyspace that was dropped.
-        let open = keyspaces.map(\.id)
-        strong = try PastStrongKeys(
-            history.keyspaces { _ in true }.filter { open.contains($0.id) }, moment, KeySelection())
-        for keyspace in keyspaces where !strong.covers(keyspace.definition) {
-            throw ToolFailure.refused(
-                "no backup has the strong keyspace \(keyspace.definition.name) at that time: choose another with --until"
-            )
+        // A keyspace follows the majority of its voters' clocks.
+        let leads = point.sources.compactMap { $0.scope(at: point.unixMilliseconds)?.clockLeadMilliseconds }.sorted()
+        let time = point.unixMilliseconds + (leads.dropFirst(leads.count / 2).first ?? 0)
+        let copies = try history.keyspaces { _ in true }
+        for entry in try KeyspaceCatalog(in: past.state(OpenKeyspace.catalogPartition)).entries
+        where entry.isOpen && !entry.isReturned {
+            guard let definition = entry.definition else { continue }
+            guard let state = try Self.state(of: entry, at: time, among: copies.filter { $0.id == entry.id }) else {
+                continue
+            }
+            keyspaces.append(OpenKeyspace(id: entry.id, definition: definition))
+            try strongKeys.add(keyspace: state)
         }
+        renewed = try RenewedSnapshot(past, keyspaces: keyspaces, nowMilliseconds: SystemClock.wallMilliseconds)
+    }
+
+    /// Nil if the CRDT keys count, because an adoption has not ended.
+    ///
+    /// The catalog is cut together with the CRDT keys, and the keyspace's log by another clock. So the catalog decides
+    /// which side counts, once it has the outcome of a conversion.
+    private static func state(of entry: KeyspaceCatalog.Entry, at time: Int64, among copies: [KeyspaceHistory]) throws
+        -> [UInt8]?
+    {
+        for copy in copies {
+            let start = copy.periodWithKeys?.lowerBound ?? .min
+            if !entry.holdsKeys, start >= time { return nil }
+            if start < .max, let state = try copy.state(inBackupAt: max(time, start + 1)) { return state }
+        }
+        guard entry.holdsKeys else { return nil }
+        throw ToolFailure.refused(
+            "no backup has the strong keyspace \(entry.definition?.name ?? "") at that time: choose another with --until"
+        )
     }
 
     /// Strong keys keep their stamps, because a version must never fall.
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
-        strong.keys.added(to: try renewed.state(partition), of: partition)
+        strongKeys.added(to: try renewed.state(partition), of: partition)
     }
 
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter {
@@ -139,11 +69,6 @@ struct BackupSnapshot: SnapshotSource {
         guard past.absent.isEmpty else {
             throw .refused(
                 "no backup has \(past.absent.count) of the partitions at that time: choose another with --until")
-        }
-        guard past.doubted.isEmpty || acceptsDoubt else {
-            throw .refused(
-                "writes around that time reached the backed-up nodes only together with later ones, so keys may be missing or "
-                    + "older: choose another time with --until, or restore with --force")
         }
         return footer
     }

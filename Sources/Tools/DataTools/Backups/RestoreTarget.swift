@@ -1,4 +1,5 @@
 /// The running cluster that `a2 backup restore --into` fills.
+import A2Backup
 import A2Base
 import A2CRDT
 import A2Commands
@@ -15,11 +16,14 @@ import A2ToolSupport
 struct RestoreTarget {
     private let address: String
     private let tool: Tool
+    /// The value of `ClusterRecords.restoreField` while this restore runs.
+    private let mark: String
 
     /// Fails before a long download if the cluster cannot be used.
-    init(_ address: String, _ tool: Tool) throws {
+    init(_ address: String, for choice: BackupChoice, _ tool: Tool) throws {
         self.address = address
         self.tool = tool
+        mark = "cluster \(choice.clusterID) until \(TimeText.utc(choice.point.unixMilliseconds))"
         _ = try connect()
     }
 
@@ -27,6 +31,14 @@ struct RestoreTarget {
         let target = try UndoTarget(address, tool)
         let connection = target.connection
         _ = try connection.ask("A2.READY")
+        if let unfinished = try connection.ask("A2.RECORDS", "GET")[ClusterRecords.restoreField]?.text,
+            !tool.has("force")
+        {
+            if unfinished == mark { return target }
+            throw ToolFailure.refused(
+                "\(connection.endpoint) has a part of the backup of \(unfinished). Nothing was changed. Finish that restore "
+                    + "by giving its time to --until, or add --force")
+        }
         for database in 0..<Limits.databasesMax where !tool.has("force") {
             guard try !connection.call("SELECT", "\(database)").isError, try connection.ask("DBSIZE").integer != 0
             else { continue }
@@ -41,6 +53,7 @@ struct RestoreTarget {
         let target = try connect()
         let connection = target.connection
         let evictions = try TargetEvictions(connection)
+        try setMark(mark, at: target)
         do {
             let present = try target.present.keyspaces()
             for keyspace in keyspaces where !present.contains(where: { $0.definition.covers(keyspace.definition) }) {
@@ -61,9 +74,17 @@ struct RestoreTarget {
             if let name = try evictions.evictingMembers().first {
                 throw ToolFailure.refused("\(name) evicts keys, because its maxmemory is too low")
             }
+            try setMark("", at: target)
         } catch {
             throw ToolFailure.refused(
-                "the restore is incomplete: \(error). Fix the cause, and run it again with --force")
+                "the restore is incomplete: \(error). Fix the cause, and run it again")
         }
+    }
+
+    /// Release 0.10 has no such record.
+    private func setMark(_ value: String, at target: UndoTarget) throws {
+        let reply = try target.connection.call("A2.RECORDS", "SET", ClusterRecords.restoreField, value)
+        if let error = reply.errorText, !error.hasSuffix("no such field") { throw ToolFailure.refused(error) }
+        _ = try target.confirmations()
     }
 }

@@ -15,9 +15,10 @@ final class ByteTarget {
     private(set) var byteCount = 0
     private var isFinished = false
 
+    static let unfinishedSuffix = ".tmp"
     private static let chunkBytes = 256 * 1024
 
-    private var besidePath: String { (path ?? "") + ".tmp" }
+    private var besidePath: String { (path ?? "") + Self.unfinishedSuffix }
     private var name: String { path ?? "standard output" }
 
     /// `-` or nil is standard output.
@@ -29,7 +30,7 @@ final class ByteTarget {
             return
         }
         do {
-            descriptor = try Files.open(path + ".tmp", for: .replace, permissions: 0o600).release()
+            descriptor = try Files.open(path + Self.unfinishedSuffix, for: .replace, permissions: 0o600).release()
         } catch { throw .system(error) }
     }
 

@@ -1,10 +1,12 @@
 /// A snapshot with all stamps replaced, as if one node had written everything now.
 ///
 /// For a cluster whose stamps are ahead of its wall clocks. A hybrid clock never goes back before a stamp it has
-/// observed, and passes it on to peers, so the only remedy is a directory with no old stamps.
+/// observed, and passes it on to peers, so the only remedy is a directory with no old stamps. It is also the start of every
+/// new cluster that is restored from another, so the shares of quotas and the votes of keyspaces pass to that one node.
 import A2Base
 import A2CRDT
 import A2Commands
+import A2Consensus
 import A2Execution
 import A2Keyspace
 import A2Migration
@@ -19,19 +21,25 @@ struct RenewedSnapshot: SnapshotSource {
     private let header: SnapshotHeader
     private let replica: Replica
     private let now: Int64
+    private let keyspaces: [OpenKeyspace]
 
     var name: String { source.name }
     var description: SnapshotDescription { SnapshotDescription(header: header, footer: nil) }
 
-    init(_ source: any SnapshotSource, nowMilliseconds now: Int64) throws(ToolFailure) {
+    /// `keyspaces` are those whose keys the caller adds. The catalog loses all others. `node` defaults to the source's.
+    init(_ source: any SnapshotSource, keyspaces: [OpenKeyspace], node: Int? = nil, nowMilliseconds now: Int64)
+        throws(ToolFailure)
+    {
+        self.keyspaces = keyspaces
         let description = try source.description
         guard let former = description.replica else {
             throw .corrupt("\(source.name) does not identify its source node")
         }
         self.source = source
         self.now = now
-        replica = Replica(exactly: description.header.owner.node) ?? former
         var header = description.header
+        if let node { header.owner.node = UInt32(node) }
+        replica = Replica(exactly: header.owner.node) ?? former
         header.createdUnixMilliseconds = now
         header.owner.replica = UInt32(replica.rawValue)
         self.header = header
@@ -64,9 +72,17 @@ struct RenewedSnapshot: SnapshotSource {
 
     private func renew(_ state: ByteView, _ partition: Int) throws(ToolFailure) -> [UInt8] {
         let loaded = try LoadedState(state, partition: partition, at: now)
-        let omitted = SystemRecord.allCases.map(\.row).filter { !$0.exports.contains(.directory) }.map(\.key)
+        let omitted = SystemRecord.allCases.filter { !$0.row.exports.contains(.directory) || $0 == .keyspaces }.map(
+            \.row.key)
+        var quotas: [WaitedKey] = []
         func isShown(_ place: CellPlace) -> Bool {
+            if place.database == QuotaLedger.database || keyspaces.contains(where: { $0.contains(place) }) {
+                return false
+            }
             if omitted.contains(where: { $0.database == place.database && $0.name == place.key.array }) { return false }
+            if place.type == .quota, place.part == .element {
+                quotas.append(WaitedKey(database: place.database, name: place.key.array))
+            }
             // With equal stamps, a hidden type might win.
             return (loaded.shownType(at: place) ?? place.type) == place.type
         }
@@ -75,7 +91,57 @@ struct RenewedSnapshot: SnapshotSource {
         _ = try CollectionHorizons.forEachEntry(in: state, partition: partition) {
             renew($0, &horizons, isShown)?.encode(to: &entries)
         }
+        func addFields(_ fields: [(name: [UInt8], value: [UInt8])], to key: ByteView, database: Int) {
+            for (name, value) in fields {
+                name.withView { name in
+                    let place = CellPlace(database: database, key: key, type: .hash, part: .element, element: name)
+                    StateEntry.general(place, KeyState(value: value, stamp: stamp, deadline: nil, isSettled: false))
+                        .encode(to: &entries)
+                }
+            }
+        }
+        for quota in quotas {
+            quota.name.withView { name in
+                addFields(
+                    ledger(of: loaded.visit.key(name, database: quota.database)), to: name,
+                    database: QuotaLedger.database)
+            }
+        }
+        if partition == OpenKeyspace.catalogPartition {
+            let catalog = try KeyspaceCatalog(in: state.array)
+            addFields(
+                keyspaces.flatMap { fields(of: catalog[$0.id]) }, to: KeyspaceCatalog.key,
+                database: StoredUsers.database)
+        }
         return StateExport.ofOneMoment(entries.view, stamp, partition: partition)
+    }
+
+    /// The cells of a ledger in which the one node has all that is left, or has spent all that is not.
+    private func ledger(of key: KeyHandle) -> [(name: [UInt8], value: [UInt8])] {
+        guard let rule = key.quotaRule else { return [] }
+        let node = UInt8(truncatingIfNeeded: header.owner.node)
+        let former = key.quotaLedger
+        let left = former.left(of: rule, at: now)
+        var cells: [(LedgerCell, [UInt8])] = []
+        if rule.kind == .budget {
+            cells = [(.opening, Array("\(rule.limit - left)".utf8)), (.deal([QuotaOwner(node)]), [])]
+        } else if left < rule.size {
+            var booking = QuotaBooking(rule)
+            let last = former.bookings.flatMap(\.booking.runs).map(\.lastUnixMilliseconds).max() ?? now
+            booking.runs = [QuotaBooking.Run(last: rule.kind == .bucket ? now : last, count: rule.size - left)]
+            cells = [(.booking(node), booking.encoded)]
+        }
+        return cells.map { ($0.name(database: key.database), $1) }
+    }
+
+    /// The fields of a keyspace that has never been converted.
+    private func fields(of entry: KeyspaceCatalog.Entry?) -> [(name: [UInt8], value: [UInt8])] {
+        guard let entry, var definition = entry.definition, let voters = entry.firstVoters else { return [] }
+        definition.adoption = nil
+        let fields: [(KeyspaceCatalog.Field, [UInt8])] = [
+            (.wish, [entry.creator] + definition.encoded), (.open, voters.encoded), (.restored, []),
+        ]
+        return fields.map { ($0.name(of: entry.id), $1) }
     }
 
     /// Nil for entries that are no longer visible.

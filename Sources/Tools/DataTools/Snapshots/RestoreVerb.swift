@@ -4,6 +4,7 @@
 /// writes. So it gets a new incarnation and another replica id, and its identity records an unclean shutdown, which
 /// makes it first recover its own writes from peers.
 import A2Base
+import A2Commands
 import A2Execution
 import A2Keyspace
 import A2Migration
@@ -47,7 +48,9 @@ public enum RestoreVerb {
         let held = survey.footer.holding.withData
         if tool.has("as-new-writes") {
             try tool.accept(held, of: source.name)
-            rest = try RenewedSnapshot(rest.restricted(to: held), nowMilliseconds: SystemClock.wallMilliseconds)
+            rest = try RenewedSnapshot(
+                rest.restricted(to: held), keyspaces: separated?.keyspaces ?? [],
+                node: try tool.arguments.integer("node-id", in: 1...255), nowMilliseconds: SystemClock.wallMilliseconds)
         } else if held != .all {
             tool.warn(
                 "\(source.name) has \(held.count) partitions of a spread cluster: its other nodes must have the rest")
@@ -74,7 +77,9 @@ public enum RestoreVerb {
         if tool.isJSON || tool.has("dry-run") || !tool.isQuiet {
             plan.report(path, strongKeyCount: strong?.strongKeyCount ?? 0, tool)
         }
-        for name in strong?.keyspaces.map(\.definition.name) ?? [] {
+        // In a new cluster, the node recovers its keyspaces by itself.
+        for name in strong?.keyspaces.map(\.definition.name) ?? []
+        where SnapshotDescription.origin(survey.footer)?.clusterID != nil {
             tool.warn(
                 "strong keyspace \(name): unless its old voters still run, start the node and send it A2.KEYSPACE RECOVER \(name) FORCE"
             )
@@ -126,7 +131,7 @@ public enum RestoreVerb {
     /// Removes only a data directory's own files.
     private static func clear(_ path: String, _ names: [String]) throws {
         // The identity goes first: a directory without one is new, whatever else is left in it.
-        for name in ["identity", "MANIFEST", SourceLogin.fileName] where names.contains(name) {
+        for name in ["identity", "MANIFEST", SourceLogin.fileName, BackupState.fileName] where names.contains(name) {
             try remove(path + "/" + name)
         }
         for folder in ["log", "snapshot", "strong"] where names.contains(folder) {
@@ -302,6 +307,12 @@ struct RestorePlan {
             bytes: UInt64(target.byteCount), keys: UInt64(survey.digest.keys))
         try directory.keep(facts, in: &manifest, keeping: 1, durablePosition: 0)
         try strong?.writeKeyspaces(into: path)
+        if origin.clusterID != nil {
+            let records = try source.state(SystemRecord.partition).readingRecords {
+                ClusterRecords(reading: $0.key(ClusterRecords.key, database: StoredUsers.database))
+            }
+            try BackupState.held(request: records.fields[ClusterRecords.backupRequestField] ?? "").write(in: path)
+        }
         _ = try IdentityFile(creating: identity, in: directory)
     }
 

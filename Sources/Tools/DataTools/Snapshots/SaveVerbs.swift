@@ -81,13 +81,13 @@ public enum SaveVerb {
 final class KeyCounter: SnapshotTarget {
     /// Known after `finish`.
     private(set) var keyCount = 0
-    private let target: any SnapshotTarget
+    private let target: (any SnapshotTarget)?
     private var systemDigest = StateDigest(beforeMilliseconds: .min, key: (0, 0))
 
-    init(passingTo target: any SnapshotTarget) { self.target = target }
+    init(passingTo target: (any SnapshotTarget)?) { self.target = target }
 
     func section(_ partition: Int, pieces: [Int], _ state: ByteView) throws(ToolFailure) {
-        try target.section(partition, pieces: pieces, state)
+        try target?.section(partition, pieces: pieces, state)
         if state.isEmpty { return }
         _ = try CollectionHorizons.forEachEntry(in: state, partition: partition) { entry in
             if let place = entry.place, place.database >= Limits.databasesMax { systemDigest.add(entry) }
@@ -96,7 +96,7 @@ final class KeyCounter: SnapshotTarget {
 
     func finish(_ footer: SnapshotFooter) throws(ToolFailure) {
         keyCount = Int(clamping: footer.keyCount) - systemDigest.keysAndSystemRecords
-        try target.finish(footer)
+        try target?.finish(footer)
     }
 }
 

@@ -25,13 +25,7 @@ struct OpenKeyspace: Equatable {
 
     /// The open keyspaces in a state of `catalogPartition`.
     static func all(in state: [UInt8], refusesConversion: Bool = false) throws(ToolFailure) -> [OpenKeyspace] {
-        guard !state.isEmpty else { return [] }
-        var catalog = KeyspaceCatalog()
-        try state.readingRecords { visit in
-            visit.key(KeyspaceCatalog.key, database: StoredUsers.database).peekCollection()?.forEach { field in
-                field.withBytes { catalog.add(field: field.name, value: $0) }
-            }
-        }
+        let catalog = try KeyspaceCatalog(in: state)
         for entry in catalog.entries where refusesConversion && entry.isLive && entry.order != nil {
             // The keys exist twice, and only the keyspace's log knows which copy counts.
             guard entry.isConverting || !entry.outcomes.values.allSatisfy(\.isCleanedUp) else { continue }
@@ -46,6 +40,19 @@ struct OpenKeyspace: Equatable {
 
     func contains(_ place: CellPlace) -> Bool {
         place.database == definition.database && definition.contains(place.key)
+    }
+}
+
+extension KeyspaceCatalog {
+    /// `state` is that of `OpenKeyspace.catalogPartition`.
+    init(in state: [UInt8]) throws(ToolFailure) {
+        var catalog = KeyspaceCatalog()
+        try state.readingRecords { visit in
+            visit.key(KeyspaceCatalog.key, database: StoredUsers.database).peekCollection()?.forEach { field in
+                field.withBytes { catalog.add(field: field.name, value: $0) }
+            }
+        }
+        self = catalog
     }
 }
 

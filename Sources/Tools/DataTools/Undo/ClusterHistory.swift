@@ -1,6 +1,7 @@
 /// The logs and snapshots that undo, history and the restore of a backup replay: those of one directory, or copies of
 /// the directories of several nodes.
 import A2Base
+import A2Consensus
 import A2NodeState
 import A2OS
 import A2Options
@@ -10,17 +11,29 @@ import A2Storage
 import A2ToolSupport
 
 final class ClusterHistory {
+    /// Where the log of a backup ends. Its copy has little beyond that, so the last write before the time counts,
+    /// whatever the clock has shown earlier.
+    struct BackupCut {
+        /// By the clock of that node.
+        let unixMilliseconds: Int64
+        let isAfterSnapshots: Bool
+        /// The files end before the time. They can add writes to a partition, but not stand for it.
+        let endsEarly: Bool
+        /// The backup of some member ends early.
+        let takesLateWrites: Bool
+    }
+
     struct Source {
         let directory: String
         let archive: LogArchive
-        /// The files end before the time of interest. They can add writes to a partition, but not stand for it.
-        let endsEarly: Bool
+        let cut: BackupCut?
     }
 
     private(set) var sources: [Source] = []
     private var scratch: ScratchDirectory?
     private var copyCount = 0
 
+    private static let attemptsMax = 5
     private static let partBytes = 1 << 20
 
     init() {}
@@ -47,9 +60,12 @@ final class ClusterHistory {
                 try add(path, named: path)
                 continue
             }
-            // The node may delete its oldest files while they are read.
-            let copy =
-                try (try? fetch(member, session, since: since, tool)) ?? fetch(member, session, since: since, tool)
+            // The node may delete its oldest files, or the folder of a keyspace, while they are read.
+            var fetched: DirectoryCopy?
+            for _ in 1..<Self.attemptsMax where fetched == nil {
+                fetched = try? fetch(member, session, since: since, tool)
+            }
+            let copy = try fetched ?? fetch(member, session, since: since, tool)
             try add(copy.path, named: "the history of \(member.name)")
         }
         guard sources.isEmpty else { return }
@@ -70,19 +86,24 @@ final class ClusterHistory {
         return "\(directory.path)/\(copyCount)"
     }
 
-    func add(_ directory: String, named name: String, endsEarly: Bool = false) throws {
+    func newCopy() throws -> DirectoryCopy { try DirectoryCopy(at: temporaryPath(), prepare: ScratchDirectory.conceal) }
+
+    func add(_ directory: String, named name: String, cut: BackupCut? = nil) throws {
         var archive = try LogArchive(directory, on: SystemDisk())
         archive.path = name
-        sources.append(Source(directory: directory, archive: archive, endsEarly: endsEarly))
+        sources.append(Source(directory: directory, archive: archive, cut: cut))
     }
 
     /// All copies of the selected keyspaces, the most advanced first.
     func keyspaces(_ isSelected: (KeyspaceDefinition) -> Bool) throws -> [KeyspaceHistory] {
         let copies = try sources.flatMap { source in
             let isCopy = scratch.map { source.directory.hasPrefix($0.path) } ?? false
-            return try KeyspaceHistory.all(in: source.directory, mayChange: !isCopy, isSelected)
+            return try KeyspaceHistory.all(
+                in: source.directory, kind: source.cut != nil ? .backup : isCopy ? .copy : .live, isSelected)
         }
         guard sources.count > 1 else { return copies }
+        // The log that would win an election has every acknowledged write.
+        if sources[0].cut != nil { return copies.sorted { $0.last > $1.last } }
         return try copies.map { (copy: $0, progress: try $0.progress()) }.sorted { $0.progress > $1.progress }.map(
             \.copy)
     }
@@ -93,7 +114,7 @@ final class ClusterHistory {
         let interruption = ToolFailure.unreachable("\(member.name) has stopped sending its history: run this again")
         guard let listing = try session.ask(member, "A2.FILES", "\(since)")?.elements else { throw interruption }
         let files = listing.compactMap(\.elements).filter { $0.count == 2 }
-        let copy = try DirectoryCopy(at: temporaryPath())
+        let copy = try newCopy()
         let progress = Progress(tool, "fetching the history of \(member.name)")
         defer { progress.end() }
         for (number, file) in files.enumerated() {

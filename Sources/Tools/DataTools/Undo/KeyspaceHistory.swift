@@ -15,19 +15,26 @@ import A2Strong
 import A2ToolSupport
 
 struct KeyspaceHistory {
+    enum Kind {
+        /// The directory of a node that may be running.
+        case live
+        case copy
+        /// The entries count whether or not their commit is recorded.
+        case backup
+    }
+
     let id: KeyspaceID
     let definition: KeyspaceDefinition
     private let directory: String
+    private let kind: Kind
     private var folder: StrongFolder
 
     /// A running node records a commit within a tenth of a second, and replaces files while they are opened.
     private static let attemptsMax = 20
     private static let pauseMilliseconds: UInt32 = 100
-    /// Between this node's clock, which dates a snapshot, and the owner's, which dates the entries.
-    private static let skewMillisecondsMax: Int64 = 120_000
 
     /// The keyspaces of which the directory has a copy, and that may have selected keys.
-    static func all(in directory: String, mayChange: Bool, _ isSelected: (KeyspaceDefinition) -> Bool) throws
+    static func all(in directory: String, kind: Kind, _ isSelected: (KeyspaceDefinition) -> Bool) throws
         -> [KeyspaceHistory]
     {
         try StrongFolder.list(in: directory, on: SystemDisk()).compactMap { id in
@@ -37,11 +44,14 @@ struct KeyspaceHistory {
                 }),
                 isSelected(definition)
             else { return nil }
-            let folder = try open(id, in: directory, mayChange: mayChange)
+            var folder = try open(id, in: directory, mayChange: kind == .live)
+            if kind == .backup { folder.commitAll() }
             guard folder.isConsistent, folder.commit > 0 else { return nil }
-            return KeyspaceHistory(id: id, definition: definition, directory: directory, folder: folder)
+            return KeyspaceHistory(id: id, definition: definition, directory: directory, kind: kind, folder: folder)
         }
     }
+
+    var last: LogPosition { folder.last }
 
     /// Orders the copies of one keyspace. The commit alone would not, because a recovery may continue a shorter log.
     func progress() throws -> (timeMilliseconds: Int64, commit: Int) {
@@ -74,11 +84,13 @@ struct KeyspaceHistory {
     /// The same history from the newest snapshot that was complete before this time, so that less has to be replayed.
     fileprivate func starting(before unixMilliseconds: Int64) -> KeyspaceHistory {
         let all = (try? StrongFolder.earlierCheckpoints(of: id, in: directory, on: SystemDisk())) ?? []
-        let skipped = all.prefix { $0.replacedUnixMilliseconds < unixMilliseconds - Self.skewMillisecondsMax }.count
+        let skipped = all.prefix { $0.replacedUnixMilliseconds < unixMilliseconds - LiveDirectory.skewMillisecondsMax }
+            .count
         guard skipped > 0,
-            let later = try? StrongFolder(id, in: directory, from: all.dropFirst(skipped).first, on: SystemDisk()),
-            later.isConsistent
+            var later = try? StrongFolder(id, in: directory, from: all.dropFirst(skipped).first, on: SystemDisk())
         else { return self }
+        if kind == .backup { later.commitAll() }
+        guard later.isConsistent else { return self }
         var shorter = self
         shorter.folder = later
         return shorter
@@ -133,7 +145,8 @@ struct KeyspaceHistory {
             }
         }
         guard isConverted else { return nil }
-        let first = start ?? (isFirst ? .min : .max)
+        var context = ExecutionContext(random: SeededRandom(seed: 1))
+        let first = start ?? (isFirst && (try? loadSnapshot(&context))?.holdsKeys == true ? .min : .max)
         return first..<max(first, end ?? .max)
     }
 
@@ -153,19 +166,28 @@ struct KeyspaceHistory {
         return state
     }
 
+    /// As `state(at:)`, but up to the last frame before the time: see `ClusterHistory.BackupCut`.
+    func state(inBackupAt time: Int64) throws -> [UInt8]? {
+        let history = starting(before: time)
+        var last: Stamp?
+        try history.forEachFrame { if $0.unixMilliseconds < time { last = $0.header.stamp } }
+        return try history.state(at: UndoMoment(end: PastEnd(unixMilliseconds: time)), through: last) { _ in }
+    }
+
     /// The exported state at the moment; nil if the history begins later. `leftOut` receives the later frames.
-    func state(at moment: UndoMoment, leftOut: (Frame) -> Void) throws -> [UInt8]? {
+    func state(at moment: UndoMoment, through last: Stamp? = nil, leftOut: (Frame) -> Void) throws -> [UInt8]? {
         let context = UnsafeMutablePointer<ExecutionContext>.allocate(capacity: 1)
         context.initialize(to: ExecutionContext(random: SeededRandom(seed: 1)))
         defer { context.deinitialize(count: 1).deallocate() }
         let state = try loadSnapshot(context)
         let stamp = moment.strongFrames[id]
         let time = moment.end.unixMilliseconds
-        var isReachable = stamp != nil || state.timeMilliseconds - state.offsetMilliseconds < time
+        var isReachable = (stamp ?? last) != nil || state.timeMilliseconds - state.offsetMilliseconds < time
         var hasPassed = false
         try forEachFrame { (frame) throws(ReplayFailure) in
             // Unix time can fall within a log, and no frame applies without those before it.
-            guard !hasPassed, stamp.map({ frame.header.stamp < $0 }) ?? (frame.unixMilliseconds < time) else {
+            let isBefore = last.map { frame.header.stamp <= $0 } ?? stamp.map { frame.header.stamp < $0 }
+            guard !hasPassed, isBefore ?? (frame.unixMilliseconds < time) else {
                 hasPassed = true
                 if frame.isInSnapshot { isReachable = false }
                 return leftOut(frame)

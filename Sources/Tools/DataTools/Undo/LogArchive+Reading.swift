@@ -19,6 +19,15 @@ extension LogArchive {
         return "\(path) reaches back to \(TimeText.utc(reach, now: SystemClock.wallMilliseconds))"
     }
 
+    /// Nil if no batch has an earlier time.
+    func endOfLastBatch(before unixMilliseconds: Int64) throws -> UInt64? {
+        var end: UInt64?
+        for index in segments.indices.reversed() where end == nil {
+            try forEachBatch(inSegmentAt: index) { if $0.unixMilliseconds < unixMilliseconds { end = $0.end } }
+        }
+        return end
+    }
+
     /// The first start whose snapshot is intact in these partitions; nil if there are no starts.
     static func firstWhole(
         of starts: [Start], in range: Range<Int>, _ tool: Tool

@@ -1,5 +1,6 @@
 /// The partitions of one node at a moment. The tool may run next to a node whose data fills memory, so it replays only
 /// some partitions at a time.
+import A2Backlog
 import A2Base
 import A2Execution
 import A2Keyspace
@@ -23,12 +24,23 @@ final class NodeReplay {
     private let snapshot: SnapshotReader?
     private let tool: Tool
     private let partitionsPerShare: Int
+    /// The log up to here counts as before the end, whatever its times.
+    private let floorPosition: UInt64
     private var share: Share?
+    /// Nil if there is one share, or no room for the file. Each share then reads the whole log.
+    private lazy var spool = partitionsPerShare < keys.partitions.count ? try? makeSpool() : nil
 
     /// Nil if the log begins later. `shareBytes` is the amount of snapshot and log replayed at a time.
     init?(_ source: ClusterHistory.Source, end: PastEnd, keys: KeySelection, shareBytes: Int, tool: Tool) throws {
         let archive = source.archive
-        let earlier = archive.starts.prefix { $0.unixMilliseconds < end.unixMilliseconds }
+        let end =
+            source.cut.map {
+                PastEnd(unixMilliseconds: $0.unixMilliseconds, lateWrites: $0.takesLateWrites ? .separable : .own)
+            }
+            ?? end
+        let earlier = archive.starts.prefix {
+            $0.unixMilliseconds < end.unixMilliseconds || source.cut?.isAfterSnapshots == true
+        }
         guard let found = try LogArchive.firstWhole(of: earlier.reversed(), in: keys.partitions, tool) else {
             return nil
         }
@@ -38,9 +50,12 @@ final class NodeReplay {
         self.tool = tool
         start = found.start
         snapshot = found.snapshot
+        // Log written during the snapshot's scan belongs to it, even if the clock was set back.
+        let lastEarlier = source.cut == nil ? nil : try archive.endOfLastBatch(before: end.unixMilliseconds)
+        floorPosition = max(start.walk.upperBound, lastEarlier ?? 0)
         let logEnd =
-            archive.starts.dropFirst(earlier.count).first?.walk.upperBound ?? archive.segments.last?.header.position
-            ?? 0
+            lastEarlier ?? archive.starts.dropFirst(earlier.count).first?.walk.upperBound
+            ?? archive.segments.last?.header.position ?? 0
         let bytes = start.uncompressedBytes + max(Int(logEnd) - Int(start.walk.lowerBound), 0)
         partitionsPerShare = (Slots.partitionCount - 1) / (bytes / shareBytes + 1) + 1
     }
@@ -49,12 +64,32 @@ final class NodeReplay {
         if let share, share.range.contains(partition) { return share }
         share = nil
         do {
-            let next = try replay((partition..<partition + partitionsPerShare).clamped(to: keys.partitions))
+            let first = partition - partition % partitionsPerShare
+            let next = try replay((first..<first + partitionsPerShare).clamped(to: keys.partitions))
             share = next
             return next
         } catch let failure as StorageError {
             throw .storage(failure)
         } catch { throw error as? ToolFailure ?? .corrupt("\(error)") }
+    }
+
+    private func readLog(
+        _ progress: Progress, _ body: (_ kind: Int, ByteView, _ unixMilliseconds: Int64) throws -> Void
+    ) throws {
+        try source.archive.forEachBatch(from: start.walk.lowerBound) { batch in
+            let time = batch.end <= floorPosition ? .min : batch.unixMilliseconds
+            for entry in batch.entries { try body(entry.kind, entry.content, time) }
+            progress.show(TimeText.utc(batch.unixMilliseconds))
+        }
+    }
+
+    private func makeSpool() throws -> LogSpool {
+        let progress = Progress(tool, "sorting the log of \(source.archive.path)")
+        defer { progress.end() }
+        let spool = try LogSpool(partitionsPerShare: partitionsPerShare)
+        try readLog(progress, spool.add)
+        probe("a replay sorts its log into shares")
+        return spool
     }
 
     private func replay(_ range: Range<Int>) throws -> Share {
@@ -66,13 +101,19 @@ final class NodeReplay {
             try node.load(range, nowMilliseconds: end.unixMilliseconds, progress), node.partitions, range: range,
             end: end)
         var later = Array(repeating: LaterWrites(), count: Slots.partitionCount)
-        try archive.forEachBatch(from: start.walk.lowerBound) { batch in
-            // Log written during the snapshot's scan belongs to it, even if the clock was set back.
-            let time = batch.end <= start.walk.upperBound ? .min : batch.unixMilliseconds
-            try batch.forEachRecord {
-                try replayer.replay($0, loggedAt: time) { later[$0.partition].note($0.stamp, $1, of: keys) }
+        func take(_ kind: Int, _ content: ByteView, _ time: Int64) throws {
+            try replayer.replay(LogRecord(checking: kind, content), loggedAt: time) {
+                later[$0.partition].note($0.stamp, $1, of: keys)
             }
-            progress.show(TimeText.utc(batch.unixMilliseconds))
+        }
+        do {
+            if let spool {
+                try spool.forEachRecord(concerning: range.lowerBound, take)
+            } else {
+                try readLog(progress, take)
+            }
+        } catch let failure as ReplayFailure {
+            throw ToolFailure.corrupt("the log of \(archive.path) contains \(failure)")
         }
         return Share(range: range, node: node, later: later, doubted: replayer.doubted)
     }

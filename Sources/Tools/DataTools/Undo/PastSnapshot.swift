@@ -69,7 +69,7 @@ final class PastSnapshot: SnapshotSource {
         self.history = history
         self.moment = moment
         self.keys = keys
-        let shareBytes = (512 << 20) / min(history.sources.count, 4)
+        let shareBytes = workLimit(512 << 20, small: 256 << 10) / min(history.sources.count, 4)
         replays = try history.sources.enumerated().compactMap { index, source in
             try NodeReplay(source, end: moment.end(inArchiveAt: index), keys: keys, shareBytes: shareBytes, tool: tool)
         }
@@ -132,7 +132,7 @@ final class PastSnapshot: SnapshotSource {
         for replay in replays {
             let share = try replay.share(of: partition)
             guard share.node.partitions[partition].pointee.phase.hasData else { continue }
-            if replay.source.endsEarly { earlier.append(share) } else { reaching.append(share) }
+            if replay.source.cut?.endsEarly == true { earlier.append(share) } else { reaching.append(share) }
         }
         guard let first = reaching.first else {
             absent.insert(partition)

@@ -119,11 +119,14 @@ enum UndoVerb {
 
     /// Uses new stamps, or the old cluster would replicate the mistake again.
     private static func makeDirectory(_ path: String, of past: PastSnapshot, _ tool: Tool) throws -> Int32 {
-        let renewed = try RenewedSnapshot(past, nowMilliseconds: SystemClock.wallMilliseconds)
+        let strong = try SeparatedSnapshot(past)
+        let rest: any SnapshotSource = strong ?? past
+        let renewed = try RenewedSnapshot(
+            rest, keyspaces: strong?.keyspaces ?? [], nowMilliseconds: SystemClock.wallMilliseconds)
         let survey = try SnapshotSurvey(renewed, tool)
         if let doubt = doubt(about: past, tool) { throw refusal(doubt) }
         try tool.accept(past.absent.complement, of: past.name)
-        let status = try RestoreVerb.restore(renewed, survey: survey, path: path, tool: tool)
+        let status = try RestoreVerb.restore(renewed, survey: survey, path: path, tool: tool, strong: strong)
         tool.note("\(path) starts a new cluster: start it without the old peers, and not on an old peer port")
         return status
     }

@@ -98,6 +98,8 @@ extension PeerLink {
         /// The state received so far, if it is the base of an empty partition.
         var stagedBase: StagedBase?
         var lagMilliseconds: Int64?
+        /// See `ClusterReport.Peer.clockLeadMilliseconds`.
+        var clockLeadMilliseconds: Int64?
         /// The replicas that the peer counts; nil before its first heartbeat.
         var announcedCounted: [Replica]?
         /// The earliest time for the next version request.

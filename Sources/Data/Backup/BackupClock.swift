@@ -1,0 +1,61 @@
+/// The time by which a node dates its backups: that of the majority of the cluster's clocks, without their jumps.
+///
+/// Each clock is given as its lead over this node's monotonic clock, in milliseconds. A peer's message takes time, so
+/// its clock may be later than it seems, but not earlier.
+
+public struct BackupClock {
+    private var lead: Int64?
+    private var ownLead: Int64 = 0
+    /// The monotonic time since which the majority has disagreed with `lead`.
+    private var dissentMilliseconds: Int64?
+    private var largestErrorMilliseconds: Int64 = 0
+    /// The last values of `takeReading`.
+    private var reading: (clockLeadMilliseconds: Int64, uncertaintyMilliseconds: Int64) = (0, 0)
+
+    /// Smaller differences are ordinary, and are not reported.
+    public static let precisionMilliseconds: Int64 = 50
+    private static let agreementMilliseconds: Int64 = 500
+    /// How long a jump must last to count as a correction, with and without a second clock that confirms it.
+    private static let probationMilliseconds: (confirmed: Int64, alone: Int64) = (5000, 600_000)
+
+    public init() {}
+
+    public func time(atMonotonic milliseconds: Int64) -> Int64 { milliseconds + (lead ?? 0) }
+
+    public mutating func follow(own: Int64, peers: [Int64], nowMilliseconds now: Int64) {
+        let clocks = [own] + peers
+        let present = lead ?? own
+        func agree(_ one: Int64, _ other: Int64) -> Bool { abs(one - other) <= Self.agreementMilliseconds }
+        func rank(_ clock: Int64) -> (votes: Int, nearness: Int64) {
+            (clocks.count { agree($0, clock) }, -abs(clock - present))
+        }
+        let best = clocks.max { rank($0) < rank($1) } ?? own
+        let target = agree(own, best) ? own : best
+        let step = lead == nil ? 0 : abs(own - ownLead)
+        let since = dissentMilliseconds ?? now
+        let probation = rank(best).votes > 1 ? Self.probationMilliseconds.confirmed : Self.probationMilliseconds.alone
+        let isAccepted = lead == nil || agree(target, present) || now - since >= probation
+        let next = isAccepted ? target : present
+        let shift = lead == nil ? 0 : abs(next - present)
+        dissentMilliseconds = isAccepted ? nil : since
+        lead = next
+        ownLead = own
+        largestErrorMilliseconds = max(
+            largestErrorMilliseconds, step, shift, abs(own - next), (peers.max() ?? next) - next)
+    }
+
+    /// For the period since the last call. The values change only when they must, because each change lengthens the index.
+    public mutating func takeReading() -> (clockLeadMilliseconds: Int64, uncertaintyMilliseconds: Int64) {
+        let clockLead = ownLead - (lead ?? ownLead)
+        let error = largestErrorMilliseconds
+        largestErrorMilliseconds = abs(clockLead)
+        if clockLead == 0 || abs(clockLead - reading.clockLeadMilliseconds) > Self.precisionMilliseconds {
+            reading.clockLeadMilliseconds = clockLead
+        }
+        if error > reading.uncertaintyMilliseconds || error < reading.uncertaintyMilliseconds / 2 {
+            reading.uncertaintyMilliseconds =
+                error > Self.precisionMilliseconds ? error + Self.precisionMilliseconds : 0
+        }
+        return reading
+    }
+}

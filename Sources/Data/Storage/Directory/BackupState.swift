@@ -1,0 +1,38 @@
+/// The file in which a data directory records where its backups have got to. A copy of the directory has the same, so
+/// the backups show when two machines continue from one point.
+import A2Base
+import A2OS
+
+public enum BackupState: Equatable, Sendable {
+    /// The directory was made from a snapshot of a cluster that may still run, and has that cluster's schedule. It sends
+    /// nothing while the request for a backup is still this one.
+    case held(request: String)
+    /// Written before each shipment, so the store never has more of this backup.
+    case sending(id: String, shipmentCount: Int)
+
+    public static let fileName = "backup"
+
+    /// Nil if the directory has never sent a backup.
+    public init?(in directory: String) {
+        guard let line = try? Files.firstLine(of: FileNames.join(directory, Self.fileName)) else { return nil }
+        let words = line.split(separator: " ")
+        if words.first == "held" {
+            self = .held(request: String(line.dropFirst("held ".count)))
+        } else if words.count == 2, let count = Int(words[1]) {
+            self = .sending(id: String(words[0]), shipmentCount: count)
+        } else {
+            return nil
+        }
+    }
+
+    public func write(in directory: String) throws(SystemError) {
+        let line =
+            switch self {
+            case .held(let request): "held \(request)"
+            case .sending(let id, let count): "\(id) \(count)"
+            }
+        try Files.replace(
+            FileNames.join(directory, Self.fileName), with: Array((line + "\n").utf8),
+            permissions: FileNames.filePermissions)
+    }
+}
