@@ -5,7 +5,19 @@ import A2Storage
 import Glibc
 
 extension SimProcess {
-    private var disk: SimDisk { machine.disk }
+    private func store(of path: String) -> SimStore? { path.hasPrefix(SimStore.path) ? machine.store : nil }
+
+    func disk(of path: String) -> SimDisk { store(of: path)?.disk ?? machine.disk }
+
+    private func disk(of descriptor: Int32) -> SimDisk { disk(of: files[descriptor]?.path ?? "") }
+
+    /// The disk, for a call that names a path.
+    private func reach(_ path: String) throws -> SimDisk {
+        guard let store = store(of: path) else { return machine.disk }
+        if store.has(.slow, on: machine) { sleep(microseconds: 1000 * scheduler.random.below(400)) }
+        if store.has(.away, on: machine) { throw StorageError.system("reach", path, errno: EIO) }
+        return store.disk
+    }
 
     /// The kernel ignores a slash that is doubled or ends a path.
     private func plain(_ path: String) -> String { "/" + path.split(separator: "/").joined(separator: "/") }
@@ -40,14 +52,21 @@ extension SimProcess {
             case .writingOrCreating: .writingOrCreating
             }
         let descriptor = Int32(scheduler.nextNumber())
-        let status = status { files[descriptor] = (try disk.open(plain(path), for: mode, permissions: 0), path) }
+        let status = status { files[descriptor] = (try reach(path).open(plain(path), for: mode, permissions: 0), path) }
         return status < 0 ? status : descriptor
     }
 
-    public func length(_ descriptor: Int32) -> Int { result { try disk.length(file(descriptor), path: "") } }
+    public func length(_ descriptor: Int32) -> Int {
+        result { try disk(of: descriptor).length(file(descriptor), path: "") }
+    }
 
-    public func read(_ descriptor: Int32, at offset: Int, into bytes: UnsafeMutablePointer<UInt8>, count: Int) -> Int {
-        result { try disk.read(file(descriptor), at: offset, into: bytes, count: count, path: "") }
+    public func read(_ descriptor: Int32, at offset: Int?, into bytes: UnsafeMutablePointer<UInt8>, count: Int) -> Int {
+        let start = offset ?? readPositions[descriptor] ?? 0
+        let count = result {
+            try disk(of: descriptor).read(file(descriptor), at: start, into: bytes, count: count, path: "")
+        }
+        if offset == nil { readPositions[descriptor] = start + max(count, 0) }
+        return count
     }
 
     public func write(_ descriptor: Int32, _ bytes: ByteView, at offset: Int?) -> Int {
@@ -57,21 +76,24 @@ extension SimProcess {
             return bytes.count
         }
         scheduler.preemptSometimes()
-        return result { try disk.write(bytes, to: file(descriptor), at: offset ?? length(descriptor), path: "") }
+        return result {
+            try disk(of: descriptor).write(bytes, to: file(descriptor), at: offset ?? length(descriptor), path: "")
+        }
     }
 
     public func resize(_ descriptor: Int32, to length: Int, mayShrink: Bool) -> Int32 {
-        if mayShrink { return status { try disk.truncate(file(descriptor), to: length, path: "") } }
-        return status { try disk.allocate(file(descriptor), length: length, path: "") }
+        if mayShrink { return status { try disk(of: descriptor).truncate(file(descriptor), to: length, path: "") } }
+        return status { try disk(of: descriptor).allocate(file(descriptor), length: length, path: "") }
     }
 
     public func sync(_ descriptor: Int32) -> Int32 {
         awaitSync(of: files[descriptor]?.path ?? "")
-        return status { try disk.sync(file(descriptor), path: "") }
+        return status { try disk(of: descriptor).sync(file(descriptor), path: "") }
     }
 
     public func lock(_ descriptor: Int32, exclusively: Bool) -> Int32 {
-        (try? disk.lock(file(descriptor), exclusively ? .exclusive : .shared, path: "")) == true ? 0 : -EWOULDBLOCK
+        (try? disk(of: descriptor).lock(file(descriptor), exclusively ? .exclusive : .shared, path: "")) == true
+            ? 0 : -EWOULDBLOCK
     }
 
     public func map(_ descriptor: Int32, length: Int) -> UnsafeMutableRawPointer {
@@ -83,27 +105,32 @@ extension SimProcess {
     }
 
     public func rename(_ old: String, to new: String) -> Int32 {
-        status { try disk.rename(plain(old), to: plain(new)) }
+        guard let store = store(of: old), store.has(.late, on: machine) else {
+            return status { try reach(old).rename(plain(old), to: plain(new)) }
+        }
+        store.postpone(plain(old), as: plain(new))
+        return -ETIMEDOUT
     }
 
-    public func remove(_ path: String) -> Int32 { status { try disk.remove(plain(path)) } }
+    public func remove(_ path: String) -> Int32 { status { try reach(path).remove(plain(path)) } }
 
     public func makeDirectory(_ path: String) -> Int32 {
-        status { try disk.makeDirectory(plain(path), permissions: 0) }
+        status { try reach(path).makeDirectory(plain(path), permissions: 0) }
     }
 
     public func syncDirectory(_ path: String) -> Int32 {
         awaitSync(of: path)
-        return status { try disk.syncDirectory(plain(path)) }
+        return status { try reach(path).syncDirectory(plain(path)) }
     }
 
     public func list(_ path: String, error: inout Int32) -> [String]? {
         var names: [String]?
-        error = status { names = try disk.list(plain(path)).sorted() }
+        error = status { names = try reach(path).list(plain(path)).sorted() }
         return names
     }
 
     public var diskSpace: (freeBytes: Int, totalBytes: Int) {
+        let disk = machine.disk
         let total = min(max(disk.capacityBytes, 1), 1 << 36)
         return (max(total - disk.usedBytes, 0), total)
     }

@@ -8,6 +8,8 @@ import Glibc
 public final class SimMachine {
     public let number: Int
     public var disk: SimDisk
+    /// Mounted at `SimStore.path`.
+    public var store: SimStore?
     public var coreCount = 1
     /// These two apply to the processes that start afterwards.
     public var environment: [String: String] = [:]
@@ -54,6 +56,7 @@ public final class SimProcess: SystemCalls {
     let machine: SimMachine
     let scheduler: SimScheduler
     var files: [Int32: (file: DiskFile, path: String)] = [:]
+    var readPositions: [Int32: Int] = [:]
     private let mutations: Mutations
     private lazy var hooks = SystemHooks(self, mutations: mutations)
     private var threads: [SimThread] = []
@@ -63,7 +66,7 @@ public final class SimProcess: SystemCalls {
     private var pendingSignals: [Int32] = []
     private let signalEvent: SimEvent
 
-    fileprivate static let unixStartMilliseconds: Int64 = 1_800_000_000_000
+    public static let unixStartMilliseconds: Int64 = 1_800_000_000_000
 
     public init(on machine: SimMachine, mutations: Mutations = Mutations(), main: @escaping () -> Int32) {
         self.machine = machine
@@ -107,7 +110,7 @@ public final class SimProcess: SystemCalls {
         for descriptor in pollables.keys.sorted() { _ = close(descriptor) }
         for (base, bytes) in mappedBytes { munmap(base, bytes) }
         // Other processes may run on the machine.
-        for (file, _) in exchange(&files, with: [:]).values { machine.disk.close(file) }
+        for (file, path) in exchange(&files, with: [:]).values { disk(of: path).close(file) }
     }
 
     /// The machine falls silent until its next process starts.
@@ -183,7 +186,7 @@ public final class SimProcess: SystemCalls {
     }
 
     public func close(_ descriptor: Int32) -> Int32 {
-        if let (file, _) = files.removeValue(forKey: descriptor) { machine.disk.close(file) }
+        if let (file, path) = files.removeValue(forKey: descriptor) { disk(of: path).close(file) }
         pollables.removeValue(forKey: descriptor)?.close()
         return 0
     }

@@ -24,8 +24,8 @@ import Testing
             backups(of: 1, from: 0, until: 100) + backups(of: 2, from: 10, until: 40)
                 + backups(of: 2, from: 50, until: 100)
                 + backups(of: 3, from: 0, until: 90))
-        #expect(timeline.completePeriods == [11...40, 51...90])
-        #expect(timeline.sources(at: 30).map(\.id) == ["c-1-0", "c-2-10", "c-3-0"])
+        #expect(timeline.periods.map(\.unixMilliseconds) == [11...40, 51...90])
+        #expect(timeline.point(at: 30)?.sources.map(\.id) == ["c-1-0", "c-2-10", "c-3-0"])
     }
 
     @Test("Retention keeps the last complete backup, however old it is") func retention() {
@@ -35,5 +35,45 @@ import Testing
         #expect(timeline.dispensable(before: 800).map(\.id) == oldest.map(\.id))
         #expect(timeline.dispensable(before: 8).isEmpty)
         #expect(BackupTimeline(backups(of: 1, from: 0, until: 5)).dispensable(before: 800).isEmpty)
+    }
+
+    private func fullCopy(of node: UInt8, from: Int64 = 0, until: Int64, silent: [UInt8] = []) -> BackupIndex {
+        var backup = backups(of: node, from: from, until: until)[0]
+        backup.sequence = 1
+        backup.scopes[0].scope.partitions = .all
+        backup.scopes[0].scope.members = [1, 2]
+        backup.scopes[0].scope.allKeyspaces = []
+        backup.scopes[0].scope.silentMembers = silent
+        return backup
+    }
+
+    @Test("A running member's shipment is waited for, and a dead or long absent one is named") func lacks() {
+        let short = fullCopy(of: 2, until: 1000)
+        #expect(BackupTimeline([fullCopy(of: 1, until: 4000), short]).latest?.unixMilliseconds == 1000)
+        for other in [fullCopy(of: 1, until: 4000, silent: [2]), fullCopy(of: 1, until: 20_000)] {
+            let latest = BackupTimeline([other, short]).latest
+            #expect(latest?.unixMilliseconds == other.untilUnixMilliseconds)
+            #expect(latest?.lacks.map(\.afterUnixMilliseconds) == [1000])
+        }
+    }
+
+    @Test("A revoked key ends a backup, and an unknown one is refused") func signers() {
+        let keys = (UInt8(0)..<3).map { KeyPair(seed: [$0]).publicKey }
+        let ids = keys.map(BackupIndex.id)
+        func signed(by signer: Int, as node: UInt8, from: Int64 = 0, until: Int64, knowing: [String]) -> BackupIndex {
+            var backup = fullCopy(of: node, from: from, until: until, silent: [3 - node])
+            backup.signer = keys[signer]
+            backup.knownKeys = knowing
+            return backup
+        }
+        var member = signed(by: 0, as: 1, until: 100, knowing: [ids[0], ids[1]])
+        member.revokedKeys[ids[1]] = 50
+        let removed = signed(by: 1, as: 2, until: 900, knowing: ids)
+        let honest = BackupTimeline([member, removed])
+        #expect(honest.latest?.unixMilliseconds == 100 && honest.latest.flatMap(honest.objection) == nil)
+        var forged = signed(by: 2, as: 1, from: 200, until: 900, knowing: ids)
+        forged.revokedKeys[ids[0]] = 1
+        let attacked = BackupTimeline([member, removed, forged])
+        #expect(attacked.latest.flatMap(attacked.objection)?.contains(forged.id) == true)
     }
 }

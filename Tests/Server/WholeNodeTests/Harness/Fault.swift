@@ -376,6 +376,9 @@ extension SimulatedCluster {
                 machine.wallOffsetMilliseconds += fault == .clockLeap ? 86_400_000 : -3_600_000
             default: machine.wallOffsetMilliseconds += Int64(random(below: 6001)) - 3000
             }
+            if machine.wallOffsetMilliseconds != offset {
+                clockErrors.append((nowMilliseconds, abs(machine.wallOffsetMilliseconds - offset)))
+            }
             pass(milliseconds: milliseconds)
             machine.stalledPath = nil
             machine.slowSync = nil

@@ -147,6 +147,11 @@ extension Scenario {
         clients = converts ? [.conversions] : []
         let drawn = dice.subset(of: choices, percent: 25) + (layout.evictionPolicy == nil ? [] : [.bulk])
         for workload in drawn where !clients.contains(workload) { clients.append(workload) }
+        if keepsCRDTKeys, dice.chance(percent: 35) {
+            clients.append(.backups)
+            layout.options.append("backup-log-seconds=\(dice.pick([1, 4]))")
+            if !has(.undo), dice.chance(percent: 50) { layout.options.append("snapshot-keep-hours=24") }
+        }
     }
 
     // MARK: Coverage

@@ -12,7 +12,7 @@ struct Scenario: Sendable {
         case ledger, quorum
         /// The clients of `a2 bench linearizable`.
         case linearizable
-        case watch, leases, quotas, conversions, mixed, bulk, migration
+        case watch, leases, quotas, conversions, mixed, bulk, migration, backups
     }
 
     var layout: Layout
@@ -89,6 +89,7 @@ extension SimulatedCluster {
         case .accounts(let service): AccountWorkload(service, on: self)
         case .leases: LeaseWorkload(on: self)
         case .mixed: MixedWorkload(on: self)
+        case .backups: BackupWorkload(on: self)
         case .bulk: BulkWorkload(on: self)
         case .migration: MigrationWorkload(on: self)
         case .ledger: LedgerWorkload(on: self)

@@ -51,7 +51,10 @@ final class SimulatedCluster {
 
     let layout: Layout
     let network: SimNetwork
+    let store = SimStore()
     var guarantees = Guarantees()
+    /// When a fault has set a clock wrong, and by how much.
+    var clockErrors: [(startMilliseconds: Int64, milliseconds: Int64)] = []
     /// Parts of the lines that the nodes may log as errors.
     var expectedErrors: [String] = []
     /// Members that are dead for good, and were not expelled.
@@ -114,6 +117,9 @@ final class SimulatedCluster {
 
     var nowMilliseconds: Int64 { scheduler.nowNanoseconds / 1_000_000 }
 
+    /// By a clock that is right.
+    var unixMilliseconds: Int64 { SimProcess.unixStartMilliseconds + nowMilliseconds }
+
     func pass(milliseconds: Int) { clients?.sleep(microseconds: milliseconds * 1000) }
 
     /// Runs `body` on a thread of its own. The result waits for its end.
@@ -160,6 +166,7 @@ final class SimulatedCluster {
     @discardableResult
     func addNode(inRegion region: Int) -> SimulatedNode {
         let node = SimulatedNode(SimMachine(number: nodes.count + 1, network), region: region)
+        node.machine.store = store
         node.machine.hasSmallLimits = layout.hasSmallLimits
         if layout.readsNextFormat { node.machine.environment["A2TEST_NEXT_RELEASE"] = "1" }
         node.machine.coreCount = pick([1, 2])

@@ -1,0 +1,287 @@
+/// Backups beside copies of a node, wrong clocks, dropped keyspaces and a failing store. See also `BackupWorkload`.
+import A2Admin
+import A2Base
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2TestSupport
+import Testing
+
+private let quick = ["backup-log-seconds=1"]
+private let single = Layout(regions: [1], options: quick)
+private let three = Layout(options: quick)
+
+extension SimulatedCluster {
+    /// A time between the writes before the call and those after it.
+    fileprivate func moment() -> Int64 {
+        pass(milliseconds: 100)
+        defer { pass(milliseconds: 100) }
+        return unixMilliseconds
+    }
+
+    @discardableResult
+    fileprivate func expectRestore(_ flags: String = "", _ line: String, gives expected: String) -> JSONValue {
+        let target = addSpareNode(mounting: store.copy())
+        let report = restore(flags, on: target)
+        expect(line, at: target.id, gives: expected)
+        discard(target)
+        return report
+    }
+
+    fileprivate func expectTool(_ line: String, succeeds: Bool = true, saying text: String) {
+        let (isSuccess, output) = backup(line, on: self[1])
+        expect(isSuccess == succeeds && output.contains(text), "a2 backup \(line) says \(output)")
+    }
+
+    fileprivate func awaitFinding(_ code: String, at node: SimulatedNode, isPresent: Bool = true) {
+        wait { ask(node, "A2.HEALTH").leaves.contains(code) == isPresent ? nil : "the finding \(code) is wrong" }
+    }
+
+    fileprivate func objects(_ prefix: String) -> [String] {
+        store.disk.paths.filter { $0.hasPrefix("/store/" + prefix) }
+    }
+}
+
+@Suite(.longRunning, .needsDebugBuild) struct BackupTests {
+    @Test("Every offered time restores exactly, across crashes and a failing store") func workload() {
+        var layout = Layout(copies: 2, hasKeyspace: true, hasSmallLimits: true, hasSecret: true)
+        layout.options = quick
+        simulate(layout) { cluster in
+            cluster.serving([.backups], thinkMilliseconds: 200) {
+                cluster.pass(milliseconds: 3000)
+                cluster.crash([cluster[2]], losesPower: true)
+                cluster.pass(milliseconds: 3000)
+            }
+        }
+    }
+
+    @Test("A restart leaves no gap") func restart() {
+        simulate(single) { cluster in
+            cluster.scheduleBackups()
+            cluster.store.trouble = (.away, nil)
+            cluster.ask(cluster[1], "SET k before")
+            let time = cluster.moment()
+            cluster.ask(cluster[1], "SET k after")
+            cluster.crash([cluster[1]], losesPower: true) { cluster.store.trouble = nil }
+            cluster.awaitBackup()
+            cluster.expect(cluster.restorablePeriods(in: cluster.store).count == 1, "there is a gap")
+            cluster.expectRestore("--until \(time)", "GET k", gives: "before")
+        }
+    }
+
+    @Test("A dropped keyspace is kept until it is shipped, or leaves a gap", arguments: [false, true])
+    func droppedKeyspace(isCrowded: Bool) {
+        var layout = Layout(regions: [1], hasKeyspace: true, options: quick)
+        if isCrowded { layout.options.append("snapshot-keep-disk-percent=1") }
+        simulate(layout) { cluster in
+            let disk = cluster[1].machine.disk
+            if isCrowded { disk.capacityBytes = 20 * disk.usedBytes + (20 << 20) }
+            cluster.scheduleBackups()
+            cluster.pass(milliseconds: 1500)
+            cluster.store.trouble = (.away, nil)
+            cluster.ask(cluster[1], "INCRBY s:k 100")
+            let time = cluster.moment()
+            cluster.ask(cluster[1], "A2.KEYSPACE DROP s")
+            cluster.pass(milliseconds: 3000)
+            cluster.store.trouble = nil
+            cluster.awaitBackup()
+            if isCrowded {
+                cluster.expectTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
+            } else {
+                cluster.expectRestore("--until \(time)", "GET s:k", gives: "100")
+            }
+            cluster.wait { disk.paths.first { $0.hasPrefix("/data/strong/") } }
+        }
+    }
+
+    @Test("The times around a conversion can be restored, also if a member dies before its cleanup") func conversion() {
+        simulate(three) { cluster in
+            cluster.ask(cluster[1], "MSET v:k 1 v:gone 1")
+            cluster.scheduleBackups()
+            cluster.onProbe = { node, name in
+                if node.id == 3, name == "a member has learned how a conversion ends" { node.process?.setPaused(true) }
+            }
+            let join = cluster.concurrently { cluster.client(1).call("A2.KEYSPACE ADOPT v PREFIX v:") }
+            cluster.pass(milliseconds: 1000)
+            let during = cluster.moment()
+            cluster.wait { cluster[1].hasLogged("has adopted") ? nil : "the adoption does not end" }
+            cluster[3].process?.kill()
+            join()
+            for line in ["INCR v:k", "DEL v:gone"] { cluster.ask(cluster[1], line) }
+            cluster.awaitBackup()
+            cluster.expectRestore("--until \(during)", "MGET v:k v:gone", gives: "1 1")
+            let report = cluster.expectRestore("", "EXISTS v:k v:gone", gives: "1")
+            cluster.expect(report["lacks"]?.listItems.count == 1, "the dead node is not named")
+        }
+    }
+
+    @Test("An upload that arrives after its retry breaks nothing") func lateUpload() {
+        simulate(single) { cluster in
+            cluster.scheduleBackups()
+            cluster.writing(at: 1, everyMilliseconds: 100, { _ in ["INCR n"] }) {
+                for trouble in [(SimStore.Trouble.late, Int?.none), nil] {
+                    cluster.store.trouble = trouble
+                    cluster.pass(milliseconds: 5000)
+                }
+                cluster.store.completeLateUploads()
+            }
+            cluster.awaitBackup()
+            cluster.expectRestore("", "GET n", gives: cluster.ask(cluster[1], "GET n").leaves[0])
+        }
+    }
+
+    @Test("A clock that jumps deletes and hides no backup", arguments: [single, three], [8 * 86_400_000, -3_600_000])
+    func clockJump(layout: Layout, milliseconds: Int64) {
+        simulate(layout) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.scheduleBackups()
+            cluster.ask(cluster[1], "SET k before")
+            let time = cluster.moment()
+            for _ in 0..<2 { cluster.expectTool("run --node \(cluster[1].machine.host):6379", saying: "complete") }
+            let machine = cluster.pick(cluster.members).machine
+            for step in [milliseconds, -milliseconds] {
+                machine.wallOffsetMilliseconds += step
+                cluster.pass(milliseconds: 17_000)
+            }
+            cluster.ask(cluster[1], "SET k after")
+            cluster.awaitBackup()
+            cluster.expectRestore("--until \(time)", "GET k", gives: "before")
+            cluster.expectRestore("", "GET k", gives: "after")
+        }
+    }
+
+    @Test("Each log is cut by its own clock, and the restore says that the clocks differed") func slowClock() {
+        simulate(three) { cluster in
+            cluster[3].machine.wallOffsetMilliseconds = -5000
+            cluster.scheduleBackups()
+            cluster.ask(cluster[3], "SET k before")
+            let time = cluster.moment()
+            cluster.pass(milliseconds: 2000)
+            cluster.ask(cluster[3], "FLUSHALL")
+            cluster.awaitBackup()
+            let report = cluster.expectRestore("--until \(time)", "GET k", gives: "before")
+            cluster.expect(report["uncertainty-ms"]?.int64 ?? 0 > 4900, "the restore reports \(report.text)")
+        }
+    }
+
+    @Test("Retention runs in a full store, and prune spares the latest time") func fullStore() {
+        simulate(single) { cluster in
+            let run = "run --node \(cluster[1].machine.host):6379"
+            cluster.scheduleBackups()
+            for _ in 0..<3 { cluster.expectTool(run, saying: "complete") }
+            cluster.pass(milliseconds: 4000)
+            cluster.store.trouble = (.full, nil)
+            cluster.expectTool(run, succeeds: false, saying: "No space")
+            cluster.expectTool("prune /store --keep 1s --dry-run", saying: "Would delete 3 backups")
+            let latest = cluster.objects("full/").max()?.split(separator: "/").last ?? ""
+            cluster.expectTool("prune /store --backup \(latest) --yes", succeeds: false, saying: "latest time")
+            cluster.ask(cluster[1], "CONFIG SET backup-keep-seconds 1")
+            cluster.awaitBackup()
+        }
+    }
+
+    @Test("A node finds its damaged object, and a restore uses the other copies") func damage() {
+        simulate(three) { cluster in
+            cluster.scheduleBackups()
+            cluster.ask(cluster[2], "SET k kept")
+            cluster.awaitBackup()
+            let path = cluster.objects("log/").last { $0.hasSuffix("/2") && $0.contains("-2-") } ?? ""
+            cluster.store.put(cluster.store.disk.bytes(of: path)?.reversed(), at: path)
+            cluster.expectRestore("", "GET k", gives: "kept")
+            cluster.expectTool("verify /store", succeeds: false, saying: "is damaged, but can restore")
+            cluster.expectTool("run --node \(cluster[1].machine.host):6379", saying: "complete")
+            cluster.awaitFinding("backup-check", at: cluster[2])
+        }
+    }
+
+    @Test("A node that was started from a snapshot sends nothing until it is told to") func staging() {
+        simulate(single) { cluster in
+            cluster.scheduleBackups()
+            let copy = cluster.addSpareNode(mounting: cluster.store)
+            for line in [
+                "save --node \(cluster[1].machine.host):6379 -o /tmp/s.a2s",
+                "restore /tmp/s.a2s --data-dir /data --node-id \(copy.id)",
+            ] {
+                cluster.expect(
+                    cluster.run(.snapshot, line, on: copy, main: SnapshotMain.run).isSuccess, line + " fails")
+            }
+            cluster.start(copy)
+            cluster.awaitFinding("backup-held", at: copy)
+            let joiner = cluster.addSpareNode(mounting: cluster.store)
+            joiner.options.append("peer=\(copy.machine.host):16379")
+            cluster.start(joiner)
+            cluster.pass(milliseconds: 10_000)
+            cluster.expect(cluster.objects("full/").count == 1, "the copy has sent a backup")
+            cluster.expectTool("run --node \(copy.machine.host):6379", saying: "complete")
+            cluster.expect(cluster.objects("full/").count == 3, "the copy has not sent its backups")
+        }
+    }
+
+    @Test("A cloned volume is a fork, and no restore mixes its sides") func clone() {
+        simulate(single) { cluster in
+            cluster.scheduleBackups()
+            let copy = cluster.addSpareNode(mounting: cluster.store)
+            copy.options.append("node-id=1")
+            let disk = cluster[1].machine.disk
+            for folder in ["/data", "/data/log", "/data/snapshot"] {
+                try? copy.machine.disk.makeDirectory(folder, permissions: 0)
+            }
+            for path in disk.paths { copy.machine.disk.setBytes(disk.bytes(of: path), of: path) }
+            let original = cluster.objects("full/")
+            cluster.start(copy)
+            cluster.ask(copy, "SET k copy")
+            cluster.ask(cluster[1], "SET k original")
+            cluster.awaitFinding("backup-fork", at: cluster[1])
+            cluster.discard(copy)
+            cluster.expectTool("verify /store", succeeds: false, saying: "two machines")
+            let id = cluster.objects("full/").first { !original.contains($0) }?.split(separator: "/").last ?? ""
+            cluster.expectRestore("--without \(id)", "GET k", gives: "original")
+            cluster.expectTool("prune /store --backup \(id) --yes", saying: "Deleted 1 backups")
+            cluster.awaitFinding("backup-fork", at: cluster[1], isPresent: false)
+        }
+    }
+
+    @Test("Both ways to restore keep budgets, spent rates and keyspaces", arguments: [false, true])
+    func quotas(isIntoRunningNode: Bool) {
+        simulate(Layout(hasKeyspace: true, options: quick)) { cluster in
+            for line in ["QUOTASET stock 900 0", "QUOTASET rate 900 3600", "SET s:k strong"] {
+                cluster.ask(cluster[1], line)
+            }
+            cluster.scheduleBackups()
+            for node in cluster.members {
+                for key in ["stock", "rate"] { cluster.expect("QUOTATAKE 100 \(key)", at: node.id, gives: "0") }
+            }
+            cluster.awaitBackup()
+            let target = cluster.addSpareNode(mounting: cluster.store.copy())
+            cluster.restore("", on: target, isIntoRunningNode: isIntoRunningNode)
+            let joiner = cluster.addSpareNode(mounting: SimStore())
+            cluster.expect(cluster.ask(target, "GET s:k").text == "strong", "the strong key is lost")
+            joiner.options.append("peer=\(target.machine.host):16379")
+            cluster.start(joiner)
+            cluster.awaitReady([joiner])
+            cluster.pass(milliseconds: 3000)
+            let left = ["stock", "rate"].map { Int(cluster.ask(target, "QUOTAGET \($0)").leaves.last ?? "") ?? 0 }
+            // A node books a little of a rate ahead.
+            cluster.expect(left[0] == 600 && 570...600 ~= left[1], "the quotas have \(left)")
+        }
+    }
+
+    @Test("A restore that fails is reported by the cluster, and can be run again") func interruptedRestore() {
+        simulate(single) { cluster in
+            _ = cluster.ask(cluster[1], (0..<40).map { ["SET", "k\($0)", String(repeating: "v", count: 100_000)] })
+            cluster.scheduleBackups()
+            let target = cluster.addSpareNode(mounting: cluster.store.copy())
+            target.options.append("maxmemory=3mb")
+            cluster.start(target)
+            cluster.awaitReady([target])
+            let line = "restore /store --into \(target.machine.host):6379"
+            cluster.expect(!cluster.backup(line, on: target).isSuccess, "the restore fits")
+            cluster.awaitFinding("restore-incomplete", at: target)
+            cluster.ask(target, "CONFIG SET maxmemory 1gb")
+            cluster.expect(cluster.backup(line, on: target).isSuccess, "the second restore fails")
+            cluster.expect("DBSIZE", at: target.id, gives: "40")
+            cluster.awaitFinding("restore-incomplete", at: target, isPresent: false)
+        }
+    }
+}

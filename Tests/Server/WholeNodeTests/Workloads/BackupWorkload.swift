@@ -1,0 +1,250 @@
+/// The nodes send backups to a store that fails now and then. Every time that `a2 backup list` offers must restore each
+/// write that was acknowledged by then, and none that began later.
+///
+/// The store is copied at some moments, as if all machines had been lost then. The audit restores from these copies.
+import A2Admin
+import A2Base
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2Simulator
+
+final class BackupWorkload: ClientWorkload {
+    private enum Kind: Equatable {
+        /// A transaction adds its number to a set and a counter under this prefix.
+        case number(Service, prefix: String)
+        case token, user
+    }
+
+    private struct Write {
+        let kind: Kind
+        let node: Int
+        let startMilliseconds: Int64
+        var acknowledgedMilliseconds: Int64?
+    }
+
+    private let cluster: SimulatedCluster
+    private var writes: [Write] = []
+    private var kinds: [Kind] = [.token, .user]
+    private var copies: [SimStore] = []
+    /// By the prefix of a keyspace, when its DROP began.
+    private var dropMilliseconds: [String: Int64] = [:]
+    private var isOperating = false
+    private let keyFlag: String
+
+    private static let budget = 1_000_000
+    private static let key = Array(String(repeating: "5", count: 64).utf8)
+    /// The ordinary difference of clocks, which no restore reports.
+    private static let slackMilliseconds: Int64 = 80
+
+    init(on cluster: SimulatedCluster) {
+        self.cluster = cluster
+        let layout = cluster.layout
+        let services =
+            [layout.crdtService] + (layout.hasKeyspace ? [.strong] : []) + (cluster.hasConversions ? [.converted] : [])
+        kinds += (services + services).map { .number($0, prefix: $0.prefix) }
+        keyFlag = cluster.pick(["", "--key-file /backup.key"])
+        cluster.ask(cluster[1], "QUOTASET backed-up \(Self.budget) 0")
+        cluster.pass(milliseconds: Int(Guarantees.lossMillisecondsMax))
+        cluster[1].machine.disk.setBytes(Self.key, of: "/backup.key")
+        cluster.scheduleBackups(
+            "--every \(cluster.pick(["9s", "1h"])) --keep \(cluster.pick(["12s", "1h"])) "
+                + (keyFlag.isEmpty ? "--unencrypted" : keyFlag))
+    }
+
+    func clients(at node: SimulatedNode) -> [() -> Void] {
+        let client = cluster.client(node.id)
+        return [{ self.write(client, node: node.id) }, { self.operate(at: node) }]
+    }
+
+    private func write(_ client: SimulatedClient, node: Int) {
+        let kind = cluster.pick(kinds)
+        if kind == .user, cluster.random(below: 10) > 0 { return }
+        let number = writes.count
+        writes.append(Write(kind: kind, node: node, startMilliseconds: cluster.nowMilliseconds))
+        let isAcknowledged: Bool
+        switch kind {
+        case .token: isAcknowledged = client.call("QUOTATAKE 1 backed-up").elements?.first?.integer == 0
+        case .user: isAcknowledged = !client.call("ACL SETUSER user\(number)").isError
+        case .number(_, let prefix):
+            let tag = "\(prefix){saved\(number % 4)}"
+            let lines = ["MULTI", "SADD \(tag)set \(number)", "INCRBY \(tag)sum \(number)", "EXEC"]
+            isAcknowledged = client.run(lines.map(\.words))[3].elements?.allSatisfy { !$0.isError } == true
+        }
+        if isAcknowledged { writes[number].acknowledgedMilliseconds = cluster.nowMilliseconds }
+    }
+
+    private func operate(at node: SimulatedNode) {
+        guard !isOperating else { return cluster.pass(milliseconds: 500) }
+        isOperating = true
+        defer { isOperating = false }
+        cluster.pass(milliseconds: cluster.random(below: 4000))
+        switch cluster.random(below: 5) {
+        case 0, 1:
+            cluster.store.trouble = (cluster.pick(SimStore.Trouble.allCases), cluster.pick([nil, node.id]))
+            cluster.note("the store is \(cluster.store.trouble.map { "\($0)" } ?? "")")
+            cluster.pass(milliseconds: cluster.pick([500, 3000, 7000]))
+            cluster.store.trouble = nil
+            cluster.pass(milliseconds: cluster.random(below: 4000))
+            cluster.store.completeLateUploads()
+        case 2: copies.append(cluster.store.copy())
+        case 3: cluster.client(node.id).call("A2.RECORDS SET backup-request \(cluster.nowMilliseconds)")
+        default: if cluster.layout.hasKeyspace { useKeyspace(at: node) }
+        }
+    }
+
+    /// A keyspace lives for a moment.
+    private func useKeyspace(at node: SimulatedNode) {
+        let name = "d\(cluster.nowMilliseconds)"
+        let client = cluster.client(node.id)
+        if !client.call("A2.KEYSPACE CREATE \(name) PREFIX \(name):").isError {
+            kinds.append(.number(.strong, prefix: name + ":"))
+            cluster.pass(milliseconds: cluster.pick([300, 3000]))
+            kinds.removeLast()
+        }
+        dropMilliseconds[name + ":"] = cluster.nowMilliseconds
+        client.call("A2.KEYSPACE DROP \(name)")
+    }
+
+    // MARK: The audit
+
+    func audit() {
+        // The wrong clock of a lone node dates its backups for ten minutes.
+        if cluster.clockErrors.isEmpty { cluster.awaitBackup() }
+        for store in copies.suffix(1) + [cluster.store.copy()] {
+            let periods = cluster.restorablePeriods(in: store).filter { $0.upperBound < cluster.unixMilliseconds }
+            guard let last = periods.last else { continue }
+            let drops = dropMilliseconds.values.sorted().map {
+                $0 + cluster.unixMilliseconds - cluster.nowMilliseconds - 100
+            }
+            let period = cluster.pick(periods)
+            let edges =
+                [period.lowerBound, period.upperBound, last.upperBound]
+                + drops.filter { time in periods.contains { $0 ~= time } }
+            for time in [cluster.pick(edges), period.lowerBound + Int64(cluster.random(below: period.count))] {
+                let target = cluster.addSpareNode(mounting: store)
+                target.machine.disk.setBytes(Self.key, of: "/backup.key")
+                let report = cluster.restore(
+                    "--until \(time) \(keyFlag)", on: target, isIntoRunningNode: cluster.pick([false, true]))
+                compare(target, with: report, at: time - (cluster.unixMilliseconds - cluster.nowMilliseconds))
+                cluster.discard(target)
+            }
+        }
+    }
+
+    private func compare(_ target: SimulatedNode, with report: JSONValue, at time: Int64) {
+        // Clocks that are wrong without a majority against them cannot be noticed.
+        let unnoticed = cluster.clockErrors.filter { $0.startMilliseconds < time + $0.milliseconds + 5000 }.map(
+            \.milliseconds
+        ).max()
+        let slack = Self.slackMilliseconds + (report["uncertainty-ms"]?.int64 ?? 0) + (unnoticed ?? 0)
+        let lacking = (report["lacks"]?.listItems ?? []).map { Int($0["node-id"]?.int64 ?? 0) }
+        func isRequired(_ write: Write) -> Bool {
+            guard let acknowledged = write.acknowledgedMilliseconds, acknowledged < time - slack else { return false }
+            var service = cluster.layout.crdtService
+            if case .number(let own, let prefix) = write.kind {
+                if dropMilliseconds[prefix] ?? .max < time + slack { return false }
+                service = own
+            }
+            let mayLack = lacking.contains { service != .local || $0 == write.node }
+            return !cluster.guarantees.allowsLoss(of: service, writtenAt: write.startMilliseconds)
+                && !(mayLack
+                    && (acknowledged > time - 500 || cluster.guarantees.hasFailure(during: acknowledged...time)))
+        }
+        let name = "the restore of \(time) ms"
+        var present = Set(cluster.ask(target, "ACL USERS").leaves.compactMap { Int($0.dropFirst("user".count)) })
+        let prefixes = Set(writes.compactMap { if case .number(_, let prefix) = $0.kind { prefix } else { nil } })
+        for tag in prefixes.sorted().flatMap({ prefix in (0..<4).map { "\(prefix){saved\($0)}" } }) {
+            let replies = cluster.ask(target, [["SMEMBERS", tag + "set"], ["GET", tag + "sum"]])
+            let numbers = replies[0].leaves.compactMap { Int($0) }
+            let sum = Int(replies[1].text ?? "") ?? 0
+            cluster.expect(sum == numbers.reduce(0, +), "\(name) has \(sum) in \(tag), with the numbers \(numbers)")
+            present.formUnion(numbers)
+        }
+        for (number, write) in writes.enumerated() where write.kind != .token {
+            cluster.expect(present.contains(number) || !isRequired(write), "\(name) lacks \(number): \(write)")
+            cluster.expect(
+                !present.contains(number) || write.startMilliseconds < time + slack,
+                "\(name) has the later \(number): \(write)")
+        }
+        let tokens = writes.filter { $0.kind == .token }
+        let taken = Self.budget - (Int(cluster.ask(target, "QUOTAGET backed-up").leaves.last ?? "") ?? 0)
+        let possible = tokens.count(where: isRequired)...tokens.count { $0.startMilliseconds < time + slack }
+        cluster.expect(possible ~= taken, "\(name) has given out \(taken) tokens, not \(possible)")
+    }
+}
+
+extension SimulatedCluster {
+    @discardableResult
+    func backup(_ line: String, on node: SimulatedNode) -> (isSuccess: Bool, output: String) {
+        run(.backup, line, on: node, main: BackupMain.run)
+    }
+
+    func scheduleBackups(_ flags: String = "--unencrypted") {
+        let (isSuccess, output) = backup(
+            "schedule \(SimStore.path) \(flags) --node \(self[1].machine.host):6379", on: self[1])
+        expect(isSuccess, "the schedule fails: \(output)")
+    }
+
+    /// The document among the warnings.
+    private func document(in output: String) -> JSONValue {
+        let lines = output.split(separator: "\n").filter { !$0.hasPrefix("a2") && !$0.hasPrefix("warning") }
+        return (try? JSONReader.read(lines.joined())) ?? .null
+    }
+
+    func restorablePeriods(in store: SimStore) -> [ClosedRange<Int64>] {
+        let node = addSpareNode(mounting: store)
+        return (document(in: backup("list \(SimStore.path) --json", on: node).output)["restorable"]?.listItems ?? [])
+            .map {
+                ($0["from-ms"]?.int64 ?? 0)...($0["until-ms"]?.int64 ?? 0)
+            }
+    }
+
+    /// Waits until the present moment can be restored.
+    func awaitBackup() {
+        let now = unixMilliseconds
+        let node = addSpareNode(mounting: store)
+        wait {
+            pass(milliseconds: 1000)
+            let output = backup("list \(SimStore.path) --json", on: node).output
+            let isOffered = document(in: output)["restorable"]?.listItems.contains { $0["until-ms"]?.int64 ?? 0 > now }
+            return isOffered == true ? nil : "the backups do not reach the present: \(output)"
+        }
+    }
+
+    /// A machine for a cluster of its own.
+    func addSpareNode(mounting store: SimStore) -> SimulatedNode {
+        let node = addNode(inRegion: 0)
+        node.isMember = false
+        node.hasSeeds = false
+        node.options = ["maxmemory=1gb"]
+        node.machine.store = store
+        node.machine.environment["TMPDIR"] = "/tmp"
+        return node
+    }
+
+    func discard(_ node: SimulatedNode) {
+        node.process?.kill()
+        replaceDisk(of: node)
+    }
+
+    /// Starts the node with the data of a backup, and returns the report of the restore.
+    @discardableResult
+    func restore(_ flags: String, on node: SimulatedNode, isIntoRunningNode: Bool = true) -> JSONValue {
+        if isIntoRunningNode {
+            start(node)
+            awaitReady([node])
+        }
+        let destination = isIntoRunningNode ? "--into \(node.machine.host):6379" : "-o /tmp/restored.a2s"
+        let (isSuccess, output) = backup("restore \(SimStore.path) \(flags) \(destination) --json", on: node)
+        expect(isSuccess, "restore \(flags) fails: \(output)")
+        if !isIntoRunningNode {
+            let line = "restore /tmp/restored.a2s --as-new-writes --data-dir /data --node-id \(node.id)"
+            let (isSuccess, output) = run(.snapshot, line, on: node, main: SnapshotMain.run)
+            expect(isSuccess, "the restored snapshot is refused: \(output)")
+            start(node)
+            awaitReady([node])
+        }
+        return document(in: output)
+    }
+}
