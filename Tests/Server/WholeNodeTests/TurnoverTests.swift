@@ -72,4 +72,19 @@ import Testing
             cluster.expect(added.allSatisfy { $0 == 10 }, "a higher limit has added \(added) tokens")
         }
     }
+
+    @Test("A node leaves although its clients have drawn on budgets, whose other holders are short of tokens")
+    func busyBudgets() {
+        simulate(Layout(copies: 2)) { cluster in
+            let keys = (0..<40).map { "budget\($0)" }
+            for key in keys { cluster.ask(cluster[1], "QUOTASET \(key) 1000000 0") }
+            // The new node has no share, so it keeps asking the other holders.
+            cluster.join(inRegion: 0)
+            cluster.writing(at: 2, everyMilliseconds: 200, { _ in keys.map { "QUOTATAKE 1 " + $0 } }) {
+                cluster.pass(milliseconds: 2000)
+                let milliseconds = cluster.milliseconds { cluster.leave(cluster[1], losesPower: false) }
+                cluster.expect(milliseconds < 25_000, "the node takes \(milliseconds) ms to leave")
+            }
+        }
+    }
 }

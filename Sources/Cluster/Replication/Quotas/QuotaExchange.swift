@@ -213,7 +213,9 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             let wasAsking = quota.isAsking
             if let (nodes, wanted, needed) = quota.ask(patienceMilliseconds: patience) {
                 if quota.list() { listed.append(key) }
-                for node in nodes {
+                // Tokens that arrive would have to be handed over again, and the partition could never be dropped.
+                let isLeaving = network.holdings.own[key.key.withView { Slots.partition(of: $0) }] == .leaving
+                for node in nodes where !isLeaving {
                     post(
                         QuotaMessage(key, .question(life: shares.roster.own.life, wanted: wanted, needed: needed)),
                         to: node)
