@@ -115,6 +115,7 @@ extension EndToEnd {
             1 backup run --node NODE
             2 backup list relative
             2 backup verify
+            2 backup prune s3://bucket
             2 backup restore s3://bucket
             2 demo extra
             0 demo --no-load -c PING

@@ -11,6 +11,9 @@ extension EndToEnd {
         @Test("A backup restores a moment, and a damaged one writes nothing")
         func backup() throws { try runSteps("directory", of: "backups.py") }
 
+        @Test("A role gives the login to S3, only if it is configured, and its keys are renewed")
+        func roles() throws { try runSteps("roles", of: "backups.py") }
+
         @Test("A restore fails if its target evicts keys")
         func smallTarget() throws { try runSteps("small_target", of: "backups.py") }
     }

@@ -37,11 +37,16 @@ extension EndToEnd {
             try tool("snapshot diff \(file) \(old)")
             #expect(try tool("inspect key s:lock --data-dir \(old)").contains("me"))
 
-            #expect(try tool("snapshot restore \(file) --data-dir \(new)" + flags).contains("RECOVER s FORCE"))
+            // Only in a new cluster is it certain that the old voters are gone.
+            #expect(
+                try tool("snapshot restore \(file) --data-dir \(new)" + flags).contains("RECOVER s FORCE")
+                    == flags.isEmpty)
             let restored = try start(in: new)
             let next = try restored.connect()
             try #require(try poll(forSeconds: 40) { try next.run("A2.READY") == .ok })
-            for name in ["s", "t", "empty"] { #expect(try next.run("A2.KEYSPACE RECOVER \(name) FORCE") == .ok) }
+            for name in ["s", "t", "empty"] where flags.isEmpty {
+                #expect(try next.run("A2.KEYSPACE RECOVER \(name) FORCE") == .ok)
+            }
             #expect(try next.run("A2.GET s:lock") == .array([.text("me"), .integer(version)]))
             #expect(try next.run("LRANGE t:list 0 -1").elements?.count == 3)
             try tool("snapshot diff \(file) :\(restored.port)")

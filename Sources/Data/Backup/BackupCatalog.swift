@@ -8,7 +8,8 @@ public struct BackupCatalog {
     public private(set) var damage: [String: String] = [:]
     /// Full backups whose node has not written their index.
     private var unfinished: [String] = []
-    private var ignored: Set<String> = []
+    /// By the id of a backup that is damaged or ignored, the times that it should cover.
+    private var omitted: [String: ClosedRange<Int64>] = [:]
     private let store: any ObjectStore
 
     /// `clusterID` may be the beginning of an id. The indexes in `known` no longer change, and are not read again.
@@ -32,8 +33,8 @@ public struct BackupCatalog {
             if let index = contents.flatMap(BackupIndex.init(decoding:)), index.id == id {
                 backups.append(index)
             } else {
-                damage[id] =
-                    "the object index/\(id) is " + (contents == nil ? "missing" : "damaged, or of a later release")
+                let state = contents == nil ? "missing" : "damaged, or of a later release"
+                noteDamage("the object index/\(id) is \(state)", in: id, intact: nil)
             }
         }
     }
@@ -44,9 +45,16 @@ public struct BackupCatalog {
     public var clusterIDs: [String] { Set(backups.filter { !$0.isExpired }.map(\.clusterID)).sorted() }
 
     public func timeline(of clusterID: String) -> BackupTimeline {
-        let troubled = ignored.union(damage.keys).filter { $0.hasPrefix(clusterID) }
-        return BackupTimeline(
-            backups.filter { $0.clusterID == clusterID }, excused: Set(troubled.compactMap(Self.node)))
+        let omissions = omitted.filter { $0.key.hasPrefix(clusterID) }.compactMap { id, times in
+            Self.node(of: id).map { BackupTimeline.Omission(node: $0, unixMilliseconds: times) }
+        }
+        return BackupTimeline(backups.filter { $0.clusterID == clusterID }, omissions: omissions)
+    }
+
+    private mutating func omit(_ id: String) {
+        let backup = backups.first { $0.id == id }
+        let start = backup?.startUnixMilliseconds ?? BackupIndex.parts(of: id)?.fromUnixMilliseconds ?? 0
+        omitted[id] = omitted[id] ?? start...max(backup?.untilUnixMilliseconds ?? .max, start)
     }
 
     public static func node(of id: String) -> UInt8? { BackupIndex.parts(of: id)?.node }
@@ -61,7 +69,7 @@ public struct BackupCatalog {
     }
 
     public mutating func ignore(_ ids: Set<String>) {
-        ignored.formUnion(ids)
+        for id in ids { omit(id) }
         backups.removeAll { ids.contains($0.id) }
         damage = damage.filter { !ids.contains($0.key) }
     }
@@ -72,6 +80,7 @@ public struct BackupCatalog {
         _ reason: String, in id: String, intact: (number: Int, untilUnixMilliseconds: Int64)?
     ) {
         damage[id] = reason
+        omit(id)
         guard let place = backups.firstIndex(where: { $0.id == id }) else { return }
         backups[place].shipmentCount = intact?.number ?? 0
         backups[place].end(at: intact?.untilUnixMilliseconds ?? 0)
@@ -112,7 +121,8 @@ public struct BackupCatalog {
         var checkpoints: [String: [UInt8]] = [:]
         do {
             let key = try backup.key(among: keys)
-            for number in 0...backup.shipmentCount where number < 2 || (intact?.untilUnixMilliseconds ?? 0) < time {
+            for number in 0...backup.shipmentCount {
+                if let intact, intact.untilUnixMilliseconds >= time { break }
                 var replaced: [String: [UInt8]] = [:]
                 let times = try ObjectDecoder(number, of: backup, in: store).read(key: key) { path, offset, bytes in
                     if path.hasSuffix("/checkpoint") {

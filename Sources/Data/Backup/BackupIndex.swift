@@ -64,6 +64,7 @@ public struct BackupKeys {
 }
 
 public struct BackupIndex: Sendable {
+    public let id: String
     public let clusterID: String
     public let node: UInt8
     public let nodeName: String
@@ -99,14 +100,13 @@ public struct BackupIndex: Sendable {
     private static let version: Int64 = 1
 
     public init(clusterID: String, node: UInt8, nodeName: String, fromUnixMilliseconds: Int64) {
+        id = "\(clusterID)-\(node)-\(fromUnixMilliseconds)"
         self.clusterID = clusterID
         self.node = node
         self.nodeName = nodeName
         self.fromUnixMilliseconds = fromUnixMilliseconds
         untilUnixMilliseconds = fromUnixMilliseconds
     }
-
-    public var id: String { "\(clusterID)-\(node)-\(fromUnixMilliseconds)" }
 
     /// The backup covers the times after this one.
     public var startUnixMilliseconds: Int64 { scopes.first?.afterUnixMilliseconds ?? fromUnixMilliseconds }
@@ -215,7 +215,8 @@ extension BackupIndex {
             predecessor = BackupPosition(id: pair[0].string ?? "", shipmentCount: Int(figure(pair[1])))
         }
         if let interval = json["interval-ms"] { intervalMilliseconds = figure(interval) }
-        runningMilliseconds = figure(json["running-ms"])
+        runningMilliseconds =
+            sequence > 0 ? figure(json["running-ms"]) : max(untilUnixMilliseconds - fromUnixMilliseconds, 0)
         milestones = (json["milestones"]?.listItems ?? []).map(\.listItems).map {
             (Int(figure($0.first)), figure($0.last))
         }

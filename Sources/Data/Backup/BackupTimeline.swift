@@ -53,16 +53,21 @@ public struct BackupTimeline {
         public let lacks: [RestorePoint.Lack]
     }
 
+    /// A backup that is damaged, or that the operator has left out.
+    public struct Omission {
+        let node: UInt8
+        let unixMilliseconds: ClosedRange<Int64>
+    }
+
     /// Those of one node are in the order in which it began them.
     public let backups: [BackupIndex]
     /// The first fork of each node. No later time is restorable, because only the operator knows which side is right.
     public private(set) var forks: [BackupFork] = []
     let trust: BackupTrust
-    private let excused: Set<UInt8>
+    private let omissions: [Omission]
 
-    /// `excused`: the nodes with a backup that is damaged, or that the operator has left out.
-    public init(_ backups: [BackupIndex], excused: Set<UInt8> = []) {
-        self.excused = excused
+    public init(_ backups: [BackupIndex], omissions: [Omission] = []) {
+        self.omissions = omissions
         trust = BackupTrust(backups.filter { !$0.isExpired })
         self.backups = trust.backupsUntilRevoked.filter { !$0.scopes.isEmpty }
             .sorted {
@@ -74,7 +79,8 @@ public struct BackupTimeline {
                 earlier.node == later.node && earlier.id != later.id && earlier.sequence + later.sequence > 0
                     && earlier.fromUnixMilliseconds <= later.fromUnixMilliseconds
                     && earlier.untilUnixMilliseconds - later.fromUnixMilliseconds > Self.uncertainty(of: earlier, later)
-                    && !branch(from: earlier.id).contains(later.id) && !branch(from: later.id).contains(earlier.id)
+                    && !earlier.precedes(later.predecessor) && !branch(from: earlier.id).contains(later.id)
+                    && !branch(from: later.id).contains(earlier.id)
             }
             if let rival { forks.append(BackupFork(earlier: rival, later: later)) }
         }
@@ -110,7 +116,8 @@ public struct BackupTimeline {
             if covering[node] != nil { continue }
             // The shipment of a running node is about to arrive.
             guard
-                excused.contains(node) || scopes.contains(where: { $0.silentMembers.contains(node) })
+                omissions.contains(where: { $0.node == node && $0.unixMilliseconds ~= time })
+                    || scopes.contains(where: { $0.silentMembers.contains(node) })
                     || isLongWithoutBackup(node, at: time)
             else { return nil }
             lacks.append(
@@ -195,10 +202,8 @@ public struct BackupTimeline {
     public func dispensable(before time: Int64) -> [BackupIndex] {
         guard let latest else { return [] }
         let oldest = min(time, latest.unixMilliseconds)
-        let first = periods.first { $0.unixMilliseconds.upperBound >= oldest }.map {
-            max($0.unixMilliseconds.lowerBound, oldest)
-        }
-        let needed = (latest.sources + (first.flatMap(point)?.sources ?? [])).map(\.id)
+        let first = ([oldest] + boundaries.filter { $0 > oldest }).lazy.compactMap(point).first
+        let needed = (latest.sources + (first?.sources ?? [])).map(\.id)
         return backups.filter { $0.untilUnixMilliseconds < oldest && !needed.contains($0.id) }
     }
 }

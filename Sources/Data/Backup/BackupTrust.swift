@@ -14,10 +14,14 @@ struct BackupTrust {
         for backup in backups {
             if let signer = backup.signerID { knownKeys[signer, default: [signer]].formUnion(backup.knownKeys) }
         }
-        for backup in backups {
+        for backup in backups.sorted(by: { $0.sequence < $1.sequence }) {
             // Otherwise a stranger could revoke all members.
             for (key, time) in backup.revokedKeys {
                 guard let revoker = backup.signerID, knownKeys[key]?.contains(revoker) == true else { continue }
+                if revocations.contains(where: { $0.key == key && $0.revoker == revoker && $0.unixMilliseconds <= time }
+                ) {
+                    continue
+                }
                 revocations.append((key, revoker, time))
             }
         }

@@ -1,5 +1,5 @@
 """`a2 backup`, with a directory and with SeaweedFS as the store: backups.py BINARY NAME."""
-import glob, gzip, urllib.request
+import glob, gzip, http.server, urllib.parse, urllib.request
 from fleet import *
 
 FLAGS = "--backup-log-seconds 1 --log-segment-bytes 1mb"
@@ -89,10 +89,13 @@ def small_target():
     for number in range(300):
         assert node.call(f"SET large:{number}", os.urandom(100_000)) == b"OK"
     target = Node(FLAGS + " --maxmemory 20mb --maxmemory-policy allkeys-lru", 2)
-    restore = f"backup restore {schedule(node)} --into :{target.port}"
+    store = schedule(node)
+    node.kill()
+    restore = f"backup restore {store} --into :{target.port}"
     assert "maxmemory" in tool(restore, 1)
     target.call("CONFIG SET maxmemory 1gb")
-    assert "300 keys" in tool(restore + " --force") and target.call("DBSIZE") == 300
+    until(lambda: "restore-incomplete" in str(target.call("A2.HEALTH")))
+    assert "300 keys" in tool(restore) and target.call("DBSIZE") == 300
 
 
 def outage():
@@ -140,6 +143,56 @@ def cut_off():
     assert [target.call(line) for line in ("GET count", "SCARD set", "DBSIZE")] == [b"31", 2, 2]
 
 
+def roles():
+    """One server on loopback stands in for S3, and for the three services that issue the keys of a role."""
+    keys, asked = ["first"], []
+
+    class StandIn(http.server.BaseHTTPRequestHandler):
+        def log_message(self, *_): pass
+
+        def answer(self):
+            body = self.rfile.read(int(self.headers.get("content-length", 0))).decode()
+            fields = {"AccessKeyId": keys[-1], "SecretAccessKey": "secret", "Token": "token-" + keys[-1]}
+            if self.path.startswith("/bucket/"):
+                is_valid = f"Credential={keys[-1]}/" in self.headers["authorization"] and self.headers["x-amz-security-token"] == fields["Token"]
+                # The keys expire after each request.
+                if is_valid: keys.append(f"key{len(keys)}")
+                return (200, "") if is_valid else (400, "<Code>ExpiredToken</Code>")
+            asked.append(self.path)
+            if self.path == "/sts" and urllib.parse.parse_qs(body)["WebIdentityToken"] == ["a+b"]:
+                return 200, "".join(f"<{name}>{value}</{name}>" for name, value in (fields | {"SessionToken": fields["Token"]}).items())
+            if (self.command, self.path) == ("PUT", "/latest/api/token"): return 200, "session"
+            is_instance = self.headers["x-aws-ec2-metadata-token"] == "session"
+            if is_instance and self.path.endswith("credentials/"): return 200, "role"
+            if is_instance and self.path.endswith("/role") or self.headers["authorization"] == "a+b": return 200, json.dumps(fields)
+            return 403, ""
+
+        def serve(self):
+            status, text = self.answer()
+            self.send_response(status), self.send_header("Content-Length", len(text)), self.end_headers()
+            self.wfile.write(text.encode())
+
+        do_GET = do_PUT = do_POST = serve
+
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), StandIn)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    base = f"http://127.0.0.1:{server.server_port}"
+    write("token", "a+b\n")
+
+    def listed(**variables):
+        variables = {"AWS_" + name: value for name, value in (variables | {"ENDPOINT_URL_S3": base}).items()}
+        done = subprocess.run([BINARY, "backup", "list", "s3://bucket"], env=variables, capture_output=True, text=True, timeout=50)
+        return done.stdout + done.stderr
+
+    assert "no login" in listed() and "no login" in listed(EC2_METADATA_SERVICE_ENDPOINT=base, EC2_METADATA_DISABLED="true") and not asked
+    for role in ({"WEB_IDENTITY_TOKEN_FILE": "token", "ROLE_ARN": "arn:role", "ENDPOINT_URL_STS": base + "/sts"},
+                 {"CONTAINER_CREDENTIALS_FULL_URI": base + "/pod", "CONTAINER_AUTHORIZATION_TOKEN_FILE": "token"},
+                 {"EC2_METADATA_SERVICE_ENDPOINT": base}):
+        count = len(keys)
+        assert "no complete backup" in listed(**role) and len(keys) > count + 1, role
+    assert "status 403" in listed(CONTAINER_CREDENTIALS_FULL_URI=base + "/pod")
+
+
 def start_seaweed():
     ports = {name: free_port() for name in ("master", "volume", "filer", "s3")}
     login = {"accessKey": "tester", "secretKey": os.urandom(16).hex()}
@@ -157,9 +210,11 @@ def start_seaweed():
 def disaster():
     seaweed, filer = start_seaweed()
     store = "s3://bucket/prod"
-    nodes = spread_cluster(4, "--snapshot-after-bytes 1mb")
+    nodes = spread_cluster(4, "--snapshot-after-bytes 1mb --tier-dir tier{number} --tier-size 256mb --maxmemory 24mb")
     call = nodes[0].call
     fill(nodes[0])
+    assert call("FT.CREATE hashes PREFIX 1 hash SCHEMA a NUMERIC") == b"OK"
+    until(lambda: call("QUOTASET stock 900 0") == b"OK"), until(lambda: call("QUOTATAKE 100 stock")[0] == 0)
     # Enough for uploads in several parts.
     for number in range(500):
         assert call(f"SET large:{number}", os.urandom(100_000)) == b"OK"
@@ -202,6 +257,7 @@ def disaster():
     new = machine("new")
     new("a2 cluster init --region eu --address 127.0.0.1 --from ../before.a2s")
     new("a2 snapshot diff ../expected.a2s default")
+    assert new("a2 console QUOTAGET stock").split()[-1] == "800" and "hash" in new("a2 console FT.SEARCH hashes '*' NOCONTENT")
     assert "no options" in new("a2 cluster config get")
     new(f"a2 backup schedule {store} --key-file ../key")
     assert "--cluster-id" in tool(restore + "-o any.a2s", 1)
@@ -214,9 +270,8 @@ def disaster():
     flipped[-1] ^= 1
     for method, data, error in ("PUT", flipped, "is damaged"), ("DELETE", None, "is missing"):
         urllib.request.urlopen(urllib.request.Request(address, data, {"Content-Type": "application/octet-stream"}, method=method))
-        assert error in tool(restore, 5) and not os.path.exists("other.a2s")
-    tool(restore + " --without " + used[0]["id"])
-    tool("snapshot diff expected.a2s other.a2s")
+        assert error in tool(restore)
+        tool("snapshot diff expected.a2s other.a2s"), os.remove("other.a2s")
     oldest = listing(store)["backups"][-1]["id"]
     new(f"a2 backup schedule {store} --key-file ../key --every 2s --keep 1s")
     until(lambda: oldest.encode() not in urllib.request.urlopen(filer + "index/").read(), pause_seconds=1)

@@ -118,13 +118,12 @@ class Fixture:
         with self.export("directory", *(set(RECORDS) - {"settings"})) as results:
             tool(f"snapshot restore all.a2s --data-dir data{self.targets + 1} --node-id {self.targets + 1} --as-new-writes")
             results.append(self.target().call)
-            until(lambda: results[0]("A2.KEYSPACE RECOVER strong FORCE") == b"OK")
+            until(lambda: results[0]("EXISTS strong:") == 0)
 
     def check_backup(self):
         with self.export("backup", *(set(RECORDS) - {"settings"})) as results:
             os.mkdir(store := os.path.abspath("store"))
-            # A node's first attempt fails if a keyspace's folder is being removed, and it tries again.
-            a2(f"backup schedule {store} --node {self.address} --unencrypted")
+            tool(f"backup schedule {store} --node {self.address} --unencrypted")
             await_backup(store)
             tool(f"backup restore {store} --into :{(target := self.target()).port}")
             results.append(target.call)

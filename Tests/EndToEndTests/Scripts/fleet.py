@@ -50,7 +50,13 @@ def tool(line, status=0):
 def revocation():
     eu, us = cluster("eu", "us")
     assert text(eu, "issuer.pem")[:200] != text(us, "issuer.pem")[:200] and not list(pathlib.Path().rglob("a2/ca.key"))
-    assert "key was revoked" in us("a2 cluster remove eu --yes")
+    said = us("a2 cluster remove eu --yes")
+    assert "key was revoked" in said and "a2 cluster rotate password" in said
+
+    def is_exposed():
+        return "secrets-not-rotated" in us("a2 console A2.HEALTH")
+
+    until(is_exposed)
     until(lambda: not eu.processes())
     us("a2 console SET written later")
     # The removed machine has the peer secret. It tries another name with its own key, and then with a new one.
@@ -76,9 +82,11 @@ def revocation():
     for secret in SECRETS:
         assert "ap is unreachable" in us(f"a2 cluster rotate {secret}")
     middle = login(us)
+    assert is_exposed()
     assert accepts(us, old) and accepts(us, middle) and "--overlap 0" in us("a2 cluster rotate password", 1)
     for secret in SECRETS:
         us(f"a2 cluster rotate {secret} --overlap 0")
+    until(lambda: not is_exposed())
     serve(ap)
     new = login(us)
     until(lambda: all(text(ap, name) == text(us, name) for name in ("password", "peer-secret", "ca.crt")))

@@ -80,7 +80,7 @@ def install():
         {BINARY} generate kubernetes --regions eu,us --domain a2.test | kubectl apply --dry-run=server -f -
         helm template a2 chart --set domain=a2.test,backups.to=s3://b/p,backups.unencrypted=true,tls.enabled=false,loadBalancerAnnotations.a=b |
             kubectl apply --dry-run=server -f -""")
-    for wrong in "size=0", "sizes=3", "options.no-such=1", "firstNodeID=254", "storage.tierSize=3gb", "backups.to=s3://b/p":
+    for wrong in "size=0", "sizes=3", "options.no-such=1", "firstNodeID=254", "storage.tierSize=3gb", "backups.to=s3://b/p", "size=2,copies=5":
         assert not succeeds(f"helm template a2 chart --set {wrong}"), wrong
     for size in "1024Gi", "1tb":
         sh(f"helm template a2 chart --set storage.size=4Ti,storage.tierSize={size} | grep 'TIER_SIZE.*{1 << 40}'")

@@ -250,7 +250,9 @@ extension SimulatedCluster {
             }
             cluster.scheduleBackups()
             for node in cluster.members {
-                for key in ["stock", "rate"] { cluster.expect("QUOTATAKE 100 \(key)", at: node.id, gives: "0") }
+                for key in ["stock", "rate"] {
+                    cluster.expect("QUOTATAKE 1 \(key) AMOUNT 100", at: node.id, gives: "0")
+                }
             }
             cluster.awaitBackup()
             let target = cluster.addSpareNode(mounting: cluster.store.copy())

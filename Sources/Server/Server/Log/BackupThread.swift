@@ -40,6 +40,8 @@ final class BackupThread {
     private var lastShipmentMilliseconds: Int64 = 0
     private var nextFullAttemptMilliseconds: Int64 = 0
     private var indexMissingSinceMilliseconds: Int64?
+    /// The full backup may need a retired folder that its predecessor has shipped.
+    private var isSendingFull = false
     private var warnings = LogLimiter(intervalMilliseconds: 60_000)
 
     /// By then a node has measured the clocks of its peers, and has their reports of health.
@@ -123,7 +125,9 @@ final class BackupThread {
             (writer == nil || now - lastFullMilliseconds >= milliseconds(.backupEverySeconds)
                 || request != servedRequest)
             && node.startupObstacle == nil && now >= nextFullAttemptMilliseconds
-        let review = Result { try upkeep.reviewIfDue(isUrgent: isFullDue, unixMilliseconds: readClock()) }
+        let review = Result {
+            try upkeep.reviewIfDue(isUrgent: isFullDue, currentID: writer?.index.id, unixMilliseconds: readClock())
+        }
         try shipIfDue(isRequested: request != servedRequest)
         try review.get()
         if isFullDue {
@@ -192,6 +196,9 @@ final class BackupThread {
         // A backup that keeps failing near its end must not occupy the network all the time.
         let started = SystemClock.monotonicMilliseconds
         defer { nextFullAttemptMilliseconds = 2 * SystemClock.monotonicMilliseconds - started }
+        isSendingFull = true
+        defer { isSendingFull = false }
+        records.backup.withLock { $0.shippedKeyspaces = [] }
         let own = upkeep.backups.filter { $0.node == destination.node }
         let previous = writer?.index ?? abandoned ?? own.first { $0.precedes(sentPosition) }
         var index = BackupIndex(
@@ -260,12 +267,12 @@ final class BackupThread {
             try current.ship(untilUnixMilliseconds: time, scope: observeScope(), clock: clock) {
                 save(.sending(id: $0.id, shipmentCount: $0.shipmentCount))
             }
-        } catch let error as StorageError where error.isCorruption && error.path.hasPrefix(dataPath) {
+        } catch let error as StorageError where error.isCorruption {
             return abandon(reason: error.withoutAdvice)
         } catch BackupFailure.damaged(let reason) { return abandon(reason: reason) }
         records.backup.withLock {
             $0.shipped = (current.index.untilUnixMilliseconds, SystemClock.monotonicMilliseconds)
-            $0.shippedKeyspaces = current.shippedKeyspaces
+            $0.shippedKeyspaces = isSendingFull ? [] : current.shippedKeyspaces
             $0.failure = nil
         }
     }

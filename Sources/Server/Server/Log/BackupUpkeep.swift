@@ -28,8 +28,8 @@ final class BackupUpkeep {
 
     private func milliseconds(_ option: Option) -> Int64 { Int64(node.settings.integer(option)) * 1000 }
 
-    /// Call only between full backups.
-    func reviewIfDue(isUrgent: Bool, unixMilliseconds: Int64) throws {
+    /// Call only between full backups. `currentID` is the one that the node continues, which may have no index yet.
+    func reviewIfDue(isUrgent: Bool, currentID: String?, unixMilliseconds: Int64) throws {
         let now = SystemClock.monotonicMilliseconds
         if isUrgent || now >= nextReviewMilliseconds {
             nextReviewMilliseconds = now + BackupReport.patienceMilliseconds(node.settings)
@@ -45,7 +45,7 @@ final class BackupUpkeep {
             if expiredObjects.isEmpty {
                 let time = horizon(timeline, unixMilliseconds: unixMilliseconds)
                 expiredObjects = try catalog.expired(of: clusterID, beforeUnixMilliseconds: time, by: node.id)
-                    .flatMap(catalog.beginDeletion)[...]
+                    .filter { $0 != currentID }.flatMap(catalog.beginDeletion)[...]
             }
         }
         // For half a second at a time, so that shipments continue. After a failure, the next review tries again.

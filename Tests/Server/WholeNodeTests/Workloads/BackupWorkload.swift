@@ -111,6 +111,9 @@ final class BackupWorkload: ClientWorkload {
     func audit() {
         // The wrong clock of a lone node dates its backups for ten minutes.
         if cluster.clockErrors.isEmpty { cluster.awaitBackup() }
+        for node in cluster.nodes {
+            cluster.expect(!node.hasLogged("of this node is damaged"), "node \(node.id) has a damaged backup")
+        }
         for store in copies.suffix(1) + [cluster.store.copy()] {
             let periods = cluster.restorablePeriods(in: store).filter { $0.upperBound < cluster.unixMilliseconds }
             guard let last = periods.last else { continue }
@@ -194,7 +197,9 @@ extension SimulatedCluster {
 
     func restorablePeriods(in store: SimStore) -> [ClosedRange<Int64>] {
         let node = addSpareNode(mounting: store)
-        return (document(in: backup("list \(SimStore.path) --json", on: node).output)["restorable"]?.listItems ?? [])
+        let output = backup("list \(SimStore.path) --json", on: node).output
+        expect(!output.contains("two machines"), "the backups fork: \(output)")
+        return (document(in: output)["restorable"]?.listItems ?? [])
             .map {
                 ($0["from-ms"]?.int64 ?? 0)...($0["until-ms"]?.int64 ?? 0)
             }
