@@ -112,7 +112,10 @@ extension SimProcess {
         return -ETIMEDOUT
     }
 
-    public func remove(_ path: String) -> Int32 { status { try reach(path).remove(plain(path)) } }
+    public func remove(_ path: String) -> Int32 {
+        if (try? disk(of: path).list(plain(path)))?.isEmpty == false { return -ENOTEMPTY }
+        return status { try reach(path).remove(plain(path)) }
+    }
 
     public func makeDirectory(_ path: String) -> Int32 {
         status { try reach(path).makeDirectory(plain(path), permissions: 0) }

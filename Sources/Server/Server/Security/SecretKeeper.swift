@@ -9,6 +9,7 @@ import A2OS
 import A2Options
 import A2PeerWire
 import A2RESP
+import A2Storage
 
 final class SecretControl: Sendable {
     struct Joiner: Sendable {
@@ -43,7 +44,9 @@ struct SecretKeeper: Sendable {
         self.rotator = rotator
         node = rotator.node
         keyPath = node.settings.text(.peerKeyFile)
-        key = try Self.readKey(keyPath, creates: Files.permissions(keyPath) == nil)
+        var isMissing = false
+        do { _ = try Files.read(keyPath) } catch { isMissing = error.errno == StorageError.noEntry }
+        key = try Self.readKey(keyPath, creates: isMissing)
         try readSecrets()
         followRecords(admitting: [])
     }
