@@ -153,19 +153,15 @@ public struct BackupCatalog {
     // MARK: Deleting
 
     /// What the retention of `node` may delete: its own backups, and those of nodes that have sent nothing since `time`.
-    /// Without a node, those of all. Call only while `node` is not sending a full backup.
-    public func expired(of clusterID: String, beforeUnixMilliseconds time: Int64, by node: UInt8?) throws -> [String] {
+    /// Without a node, those of all.
+    public func expired(of clusterID: String, beforeUnixMilliseconds time: Int64, by node: UInt8?) -> [String] {
         let own = backups.filter { $0.clusterID == clusterID }
         let active = Set(own.filter { node != nil && $0.node != node && $0.untilUnixMilliseconds >= time }.map(\.node))
         var ids = (own.filter(\.isExpired) + timeline(of: clusterID).dispensable(before: time))
             .filter { !active.contains($0.node) }.map(\.id)
-        for id in unfinished where id.hasPrefix(clusterID) {
-            guard let (sender, from) = BackupIndex.parts(of: id) else { continue }
-            // Another node's upload may still be running, however short the retention is. After a first shipment, the
-            // index may still arrive.
-            if try from < time - 86_400_000 || sender == node && store.read("log/\(id)/1", 0..<1) == nil {
-                ids.append(id)
-            }
+        // An upload may still be running, however short the retention is.
+        ids += unfinished.filter {
+            $0.hasPrefix(clusterID) && (BackupIndex.parts(of: $0)?.fromUnixMilliseconds ?? .max) < time - 86_400_000
         }
         return ids
     }

@@ -28,7 +28,7 @@ final class BackupUpkeep {
 
     private func milliseconds(_ option: Option) -> Int64 { Int64(node.settings.integer(option)) * 1000 }
 
-    /// Call only between full backups. `currentID` is the one that the node continues, which may have no index yet.
+    /// `currentID` is the backup that the node continues, which may have no index yet.
     func reviewIfDue(isUrgent: Bool, currentID: String?, unixMilliseconds: Int64) throws {
         let now = SystemClock.monotonicMilliseconds
         if isUrgent || now >= nextReviewMilliseconds {

@@ -135,7 +135,7 @@ public enum BackupVerbs {
         // As on the nodes, a backup must be old by their running time too.
         let proven = Set(timeline.backups.map(\.node)).compactMap { timeline.time(runningFor: milliseconds, on: $0) }
         let time = min(proven.max() ?? 0, SystemClock.wallMilliseconds - milliseconds)
-        return Set(try catalog.expired(of: cluster, beforeUnixMilliseconds: time, by: nil))
+        return Set(catalog.expired(of: cluster, beforeUnixMilliseconds: time, by: nil))
     }
 }
 
