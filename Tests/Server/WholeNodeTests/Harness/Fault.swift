@@ -204,6 +204,9 @@ extension SimulatedCluster {
 
     private func end(_ node: SimulatedNode, losesPower: Bool) {
         if losesPower { node.process?.losePower() } else { node.process?.kill() }
+        if nowMilliseconds <= node.misdatedUntilMilliseconds {
+            guarantees.misdatedCrashMilliseconds.append(nowMilliseconds)
+        }
         if layout.fsync != "always" { guarantees.lossMilliseconds.append(nowMilliseconds) }
     }
 
@@ -376,6 +379,7 @@ extension SimulatedCluster {
                 machine.wallOffsetMilliseconds += fault == .clockLeap ? 86_400_000 : -3_600_000
             default: machine.wallOffsetMilliseconds += Int64(random(below: 6001)) - 3000
             }
+            if fault == .clockBehind { node.misdatedUntilMilliseconds = nowMilliseconds + Int64(milliseconds) + 4000 }
             if machine.wallOffsetMilliseconds != offset {
                 clockErrors.append((nowMilliseconds, abs(machine.wallOffsetMilliseconds - offset)))
             }

@@ -43,6 +43,8 @@ struct Guarantees {
     var disturbances: [Disturbance] = []
     /// The times at which a node lost writes that it had neither synced nor sent, as it may.
     var lossMilliseconds: [Int64] = []
+    /// The crashes of nodes whose clock was far behind, after which a rate may be exceeded; see Clocks in a2-limits(7).
+    var misdatedCrashMilliseconds: [Int64] = []
 
     private func disturbances(during time: ClosedRange<Int64>) -> [Disturbance] {
         disturbances.filter {

@@ -27,6 +27,8 @@ final class SimulatedNode {
     var options: [String] = []
     /// Without the option peer, a node knows only the members on its disk.
     var hasSeeds = true
+    /// Until when its bookings of quotas may be dated by a clock that was far behind.
+    var misdatedUntilMilliseconds: Int64 = -1
     /// Of all its processes.
     var log: [String] = []
 

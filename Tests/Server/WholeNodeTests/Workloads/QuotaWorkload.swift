@@ -30,7 +30,9 @@ final class QuotaWorkload: ClientWorkload {
         admissions[key].append(start...cluster.nowMilliseconds)
         let since = Self.windowSeconds[key] == 0 ? 0 : cluster.nowMilliseconds - 1000 * Self.windowSeconds[key]
         let count = admissions[key].count { $0.lowerBound > since }
-        cluster.expect(count <= Self.limit(key), "quota\(key) admits \(count) tokens")
+        let isExcused =
+            Self.windowSeconds[key] > 0 && cluster.guarantees.misdatedCrashMilliseconds.contains { $0 > since }
+        cluster.expect(count <= Self.limit(key) || isExcused, "quota\(key) admits \(count) tokens")
     }
 
     func audit() { cluster.expect(!admissions.joined().isEmpty, "no quota has admitted anything") }
