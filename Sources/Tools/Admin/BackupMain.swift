@@ -87,7 +87,29 @@ public enum BackupMain {
     {
         var records = settings
         records.fields[ClusterRecords.backupRequestField] = Entropy.bytes(8).hexadecimal
-        return try RecordChange(records, session, tool, patienceMilliseconds: .max)
+        let change = try RecordChange(records, session, tool, patienceMilliseconds: .max)
+        if change.hasSucceeded { try awaitCommonTime(session, tool) }
+        return change
+    }
+
+    /// The nodes begin their backups at different moments, and only a time that all cover can be restored.
+    private static func awaitCommonTime(_ session: ClusterSession, _ tool: Tool) throws {
+        func statuses() throws -> [MemberRecordStatus] { try session.members.compactMap(session.status) }
+        func shipped(_ status: MemberRecordStatus) -> Int64 { status.reply["backup-shipped-ms"]?.integer ?? 0 }
+        let first = try statuses()
+        let time = first.map(shipped).max() ?? 0
+        let intervalSeconds = first.compactMap { Int32($0.option(.backupLogSeconds)) }.max() ?? 0
+        let deadline = SystemClock.monotonicMilliseconds + 2000 * Int64(intervalSeconds) + 60_000
+        let progress = Progress(tool, "waiting for the next shipment")
+        defer { progress.end() }
+        while try statuses().contains(where: { shipped($0) < time }) {
+            guard SystemClock.monotonicMilliseconds < deadline else {
+                throw ToolFailure.refused(
+                    "the nodes have sent their backups, but no time is in all of them yet: see a2 backup list")
+            }
+            progress.show("")
+            MachineFacts.pause(milliseconds: 100)
+        }
     }
 
     private static func showSchedule(_ session: ClusterSession, _ tool: Tool) throws -> Int32 {

@@ -225,6 +225,8 @@ final class BackupThread {
         let gap = abandoned.take().flatMap { $0.untilUnixMilliseconds < start ? $0.untilUnixMilliseconds...start : nil }
         writer = next
         lastFullMilliseconds = started
+        // The other nodes begin theirs a moment later, and a restore needs a time that all cover.
+        lastShipmentMilliseconds = SystemClock.monotonicMilliseconds + 500 - milliseconds(.backupLogSeconds)
         records.backup.withLock {
             $0.fullMilliseconds = started
             $0.gap = gap ?? $0.gap

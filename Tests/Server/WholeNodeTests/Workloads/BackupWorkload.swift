@@ -187,6 +187,7 @@ extension SimulatedCluster {
         let (isSuccess, output) = backup(
             "schedule \(SimStore.path) \(flags) --node \(self[1].machine.host):6379", on: self[1])
         expect(isSuccess, "the schedule fails: \(output)")
+        expect(backup("list " + SimStore.path, on: self[1]).isSuccess, "the first backup restores nothing")
     }
 
     /// The document among the warnings.
