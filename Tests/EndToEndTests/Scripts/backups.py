@@ -214,7 +214,7 @@ def disaster():
     call = nodes[0].call
     fill(nodes[0])
     assert call("FT.CREATE hashes PREFIX 1 hash SCHEMA a NUMERIC") == b"OK"
-    until(lambda: call("QUOTASET stock 900 0") == b"OK"), until(lambda: call("QUOTATAKE 100 stock")[0] == 0)
+    until(lambda: call("QUOTASET stock 900 0") == b"OK"), until(lambda: call("QUOTATAKE 1 stock AMOUNT 100")[0] == 0)
     # Enough for uploads in several parts.
     for number in range(500):
         assert call(f"SET large:{number}", os.urandom(100_000)) == b"OK"

@@ -6,6 +6,19 @@ import A2TestSupport
 import Testing
 
 @Suite(.longRunning, .needsDebugBuild) struct DiskSpaceTests {
+    @Test("A node starts on a disk that has no room even for its process id") func start() {
+        simulate(Layout(regions: [1])) { cluster in
+            cluster.expectedErrors += ["No space left", "the disk is full"]
+            cluster.ask(cluster[1], "SET k v")
+            cluster[1].process?.kill()
+            let disk = cluster[1].machine.disk
+            disk.setBytes([], of: "/data/LOCK")
+            disk.capacityBytes = disk.usedBytes
+            cluster.start(cluster[1])
+            cluster.expect(cluster.ask(cluster[1], "GET k").text == "v", "the key is lost")
+        }
+    }
+
     @Test("The writes of a peer leave room for DEL and FLUSHALL") func filledByPeer() {
         simulate(Layout(regions: [2], fsync: "everysec", options: ["snapshot-compression=no"])) { cluster in
             cluster.expectedErrors += ["No space left", "the disk is full"]

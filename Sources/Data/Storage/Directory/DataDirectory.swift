@@ -134,7 +134,10 @@ public struct DataDirectory: ~Copyable {
             }
             try disk.truncate(file, to: 0, path: lockPath)
             try Array("\(processIdentifier)\n".utf8).withView { (text) throws(StorageError) in
-                try disk.writeAll(text, to: file, at: 0, path: lockPath)
+                // The id serves only a message, and a node must start on a full disk.
+                do throws(StorageError) { try disk.writeAll(text, to: file, at: 0, path: lockPath) } catch {
+                    if !error.isFull { throw error }
+                }
             }
         } catch {
             disk.close(file)

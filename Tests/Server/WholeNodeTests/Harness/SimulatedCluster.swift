@@ -291,6 +291,8 @@ final class SimulatedCluster {
         var replies: [ReplyValue] = []
         wait {
             replies = client.run(commands)
+            // It has left while the caller was waiting for it.
+            if !node.isMember, node.isAskedToStop, node.process?.state != .running { return nil }
             return replies.compactMap(\.errorText).first.map { "node \(node.id) fails \(commands[0]): \($0)" }
         }
         return replies
@@ -310,6 +312,7 @@ final class SimulatedCluster {
         for node in members {
             wait(milliseconds: 120_000) {
                 let info = info(node)
+                guard node.isMember else { return nil }
                 var wanted = [
                     ("a2_peers_up", members.count - 1), ("a2_plan_pending", 0),
                     (lostCount > 0 ? "a2_partitions_short" : "a2_moves", 0), ("a2_catching_up", 0),
