@@ -10,8 +10,14 @@ _a2() {
     elif [[ $previous == "=" && $COMP_CWORD -gt 2 ]]; then
         previous=${COMP_WORDS[COMP_CWORD-2]}
     fi
+    # It also ends a word at the colon of a view.
+    if [[ ${COMP_WORDS[1]} == console && ($current == ":" || $previous == ":") ]]; then
+        words="top status keys lag digest past events slow clients memory hot conflicts groups placement keyspaces quota"
+        mapfile -t COMPREPLY < <(compgen -W "$words" -- "${current#:}")
+        return
+    fi
     if [[ $COMP_CWORD -eq 1 ]]; then
-        words="demo serve cluster console top bench backup snapshot migrate inspect report certificates generate completions version help --help --version"
+        words="demo serve status top console undo cluster bench backup snapshot migrate inspect report certificates generate completions version help --help --version"
         mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
         return
     fi
@@ -76,10 +82,78 @@ _a2() {
         esac
         [[ -n $words ]] || words="--check-config --json --generate-config --format --generate-unit -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --unixsocket --unixsocketperm --http --http-tls --http-commands --ready-lag-seconds --grpc --grpc-tls --grpc-read --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --sentinel-port --sentinel-name --sentinel-password --sentinel-tls --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --peer-compression --peer-key-file --peer-admission --copies --zone --weight --replace-after --redirect --consistency --login-timeout --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --maxmemory-clients --tier-dir --tier-size --data-dir --fsync --snapshot-after-bytes --snapshot-compression --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --snapshot-keep-ratio --snapshot-keep-bytes --scrub-interval --log-segment-bytes --repair-from-peers --backup-to --backup-every-seconds --backup-keep-seconds --backup-log-seconds --backup-public-key --replicaof --masteruser --masterauth --tls-replication --tls-cluster --tls-replication-ca-cert-file --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --strong --conflicts-ignore --strong-commit --strong-timeout --strong-election-timeout --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --stream-idmp-duration --stream-idmp-maxsize --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --commandlog-request-larger-than --commandlog-large-request-max-len --commandlog-reply-larger-than --commandlog-large-reply-max-len --log-level --log-format --log-file --audit-file --pidfile"
         ;;
+    "status "*)
+        case $previous in
+        --wait | -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="$(a2 completions nodes 2>/dev/null) --wait --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
+        ;;
+    "top "*)
+        case $previous in
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | -n | --db | -i | --interval | -t | --timeout) return ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        --color) words="auto always never" ;;
+        esac
+        [[ -n $words ]] || words="$(a2 completions nodes 2>/dev/null) -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --node -n --db -i --interval -t --timeout --read-only --json --color -q --quiet --help"
+        ;;
+    "console "*)
+        index=2
+        [[ ${COMP_WORDS[2]} == console ]] && index=3
+        for ((; index < COMP_CWORD; index++)); do
+            case ${COMP_WORDS[index]} in
+            -h | --host | -p | --port | -s | --socket | -u | --uri | --user | -a | --password | --password-file | --sni | --cacert | --cacertdir | --cert | --cert-key | --node | -c | --command | -n | --db | -t | --timeout | -r | --repeat | -i | --interval | --eval | -X | --tag | -d | --delimiter | -D | --reply-delimiter | --pattern | --count | --color)
+                [[ ${COMP_WORDS[index + 1]} == "=" ]] && ((index++))
+                ((index++))
+                ;;
+            -*) ;;
+            *) return ;;
+            esac
+        done
+        case $previous in
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | -c | --command | -n | --db | -t | --timeout | -r | --repeat | -i | --interval | -X | --tag | -d | --delimiter | -D | --reply-delimiter | --pattern | --count) return ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        --eval) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --color) words="auto always never" ;;
+        esac
+        [[ -n $words ]] || words="$(a2 completions nodes 2>/dev/null) A2.ADMIT A2.AUDIT A2.AWAIT A2.CONFLICTS A2.CONSISTENCY A2.DEBUG A2.DEL A2.DIGEST A2.DISPUTES A2.EVENTS A2.EXPEL A2.EXPORT A2.FILES A2.FORMAT A2.FORWARD A2.GET A2.GETMTIME A2.HEALTH A2.HISTORY A2.HOT A2.INIT A2.INVITE A2.KEYSPACE A2.LEAVE A2.LINK A2.META A2.METRICS A2.MIGRATION A2.PEERS A2.PLACEMENT A2.READ A2.READY A2.RECORDS A2.REDEEM A2.RELAY A2.REPORT A2.RESTORE A2.RETIRE A2.SCAN A2.SET A2.SYNC A2.TOKEN A2.UPGRADE A2.VERSIONS ACL APPEND ASKING AUTH BGREWRITEAOF BGSAVE BITCOUNT BITFIELD BITFIELD_RO BITOP BITPOS BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN CL.THROTTLE CLIENT CLUSTER CLUSTERSCAN COMMAND COMMANDLOG CONFIG COPY DBSIZE DEBUG DECR DECRBY DEL DELETE DELEX DELIFEQ DIGEST DISCARD DUMP ECHO EVAL EVALSHA EVALSHA_RO EVAL_RO EXEC EXISTS EXPIRE EXPIREAT EXPIRETIME FCALL FCALL_RO FLUSHALL FLUSHDB FT.AGGREGATE FT.ALIASADD FT.ALIASDEL FT.ALIASUPDATE FT.ALTER FT.CREATE FT.CURSOR FT.DROPINDEX FT.INFO FT.SEARCH FT._LIST FUNCTION GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO GEORADIUS_RO GEOSEARCH GEOSEARCHSTORE GET GETBIT GETDEL GETEX GETRANGE GETSET HDEL HELLO HEXISTS HEXPIRE HEXPIREAT HEXPIRETIME HGET HGETALL HGETDEL HGETEX HINCRBY HINCRBYFLOAT HKEYS HLEN HMGET HMSET HOTKEYS HPERSIST HPEXPIRE HPEXPIREAT HPEXPIRETIME HPTTL HRANDFIELD HSCAN HSET HSETEX HSETNX HSTRLEN HTTL HVALS INCR INCRBY INCRBYFLOAT INCREX INFO JSON.ARRAPPEND JSON.ARRINDEX JSON.ARRINSERT JSON.ARRLEN JSON.ARRPOP JSON.ARRTRIM JSON.CLEAR JSON.DEBUG JSON.DEL JSON.FORGET JSON.GET JSON.MERGE JSON.MGET JSON.MSET JSON.NUMINCRBY JSON.NUMMULTBY JSON.NUMPOWBY JSON.OBJKEYS JSON.OBJLEN JSON.RESP JSON.SET JSON.STRAPPEND JSON.STRLEN JSON.TOGGLE JSON.TYPE KEYS LASTSAVE LATENCY LCS LINDEX LINSERT LLEN LMOVE LMPOP LOLWUT LPOP LPOS LPUSH LPUSHX LRANGE LREM LSET LTRIM MEMORY MGET MIGRATE MODULE MONITOR MOVE MSET MSETEX MSETNX MULTI OBJECT PERSIST PEXPIRE PEXPIREAT PEXPIRETIME PFADD PFCOUNT PFDEBUG PFMERGE PFSELFTEST PING PSETEX PSUBSCRIBE PSYNC PTTL PUBLISH PUBSUB PUNSUBSCRIBE QUIT QUOTADEL QUOTAGET QUOTAINCR QUOTASET QUOTATAKE RANDOMKEY READONLY READWRITE RENAME RENAMENX REPLCONF REPLICAOF RESET RESTORE RESTORE-ASKING ROLE RPOP RPOPLPUSH RPUSH RPUSHX SADD SAVE SCAN SCARD SCRIPT SDIFF SDIFFSTORE SELECT SET SETBIT SETEX SETNX SETRANGE SHUTDOWN SINTER SINTERCARD SINTERSTORE SISMEMBER SLAVEOF SLOWLOG SMEMBERS SMISMEMBER SMOVE SORT SORT_RO SPOP SPUBLISH SRANDMEMBER SREM SSCAN SSUBSCRIBE STRLEN SUBSCRIBE SUBSTR SUNION SUNIONSTORE SUNSUBSCRIBE SWAPDB SYNC TIME TOUCH TTL TYPE UNLINK UNSUBSCRIBE UNWATCH WAIT WAITAOF WATCH XACK XACKDEL XADD XAUTOCLAIM XCFGSET XCLAIM XDEL XDELEX XGROUP XIDMPRECORD XINFO XLEN XNACK XPENDING XRANGE XREAD XREADGROUP XREVRANGE XSETID XTRIM ZADD ZCARD ZCOUNT ZDIFF ZDIFFSTORE ZINCRBY ZINTER ZINTERCARD ZINTERSTORE ZLEXCOUNT ZMPOP ZMSCORE ZPOPMAX ZPOPMIN ZRANDMEMBER ZRANGE ZRANGEBYLEX ZRANGEBYSCORE ZRANGESTORE ZRANK ZREM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE ZREVRANGE ZREVRANGEBYLEX ZREVRANGEBYSCORE ZREVRANK ZSCAN ZSCORE ZUNION ZUNIONSTORE :top :status :keys :lag :digest :past :events :slow :clients :memory :hot :conflicts :groups :placement :keyspaces :quota -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --node -c --command -n --db -4 --ipv4 -6 --ipv6 -t --timeout -2 --resp2 -3 --resp3 -r --repeat -i --interval --eval -x --stdin -X --tag --quoted-input -e --fail --no-fail --read-only --yes --raw --no-raw -d --delimiter -D --reply-delimiter --csv --table --stat --latency --latency-history --memkeys --hotkeys --bigkeys --scan --pattern --count --pipe --json --color -q --quiet --help"
+        ;;
+    "undo "*)
+        case $previous in
+        --key | --db | --limit | -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--key --db --overwrite --limit --force --dry-run --yes --no-input --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        ;;
     "cluster init")
         case $previous in
-        --address | --node | --user | -a | --password | --sni | --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --unixsocketperm | --http | --ready-lag-seconds | --grpc | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --sentinel-port | --sentinel-name | --sentinel-password | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --copies | --zone | --weight | --replace-after | --login-timeout | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --maxmemory-clients | --tier-size | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --snapshot-keep-ratio | --snapshot-keep-bytes | --scrub-interval | --log-segment-bytes | --backup-to | --backup-every-seconds | --backup-keep-seconds | --backup-log-seconds | --backup-public-key | --replicaof | --masteruser | --masterauth | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --strong | --conflicts-ignore | --strong-timeout | --strong-election-timeout | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --stream-idmp-duration | --stream-idmp-maxsize | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles | --commandlog-request-larger-than | --commandlog-large-request-max-len | --commandlog-reply-larger-than | --commandlog-large-reply-max-len | --audit-file) return ;;
+        --address | --user | -a | --password | --sni | --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --unixsocketperm | --http | --ready-lag-seconds | --grpc | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --sentinel-port | --sentinel-name | --sentinel-password | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --copies | --zone | --weight | --replace-after | --login-timeout | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --maxmemory-clients | --tier-size | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --snapshot-keep-ratio | --snapshot-keep-bytes | --scrub-interval | --log-segment-bytes | --backup-to | --backup-every-seconds | --backup-keep-seconds | --backup-log-seconds | --backup-public-key | --replicaof | --masteruser | --masterauth | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --strong | --conflicts-ignore | --strong-timeout | --strong-election-timeout | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --stream-idmp-duration | --stream-idmp-maxsize | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles | --commandlog-request-larger-than | --commandlog-large-request-max-len | --commandlog-reply-larger-than | --commandlog-large-reply-max-len | --audit-file) return ;;
         --from) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
@@ -134,14 +208,16 @@ _a2() {
         ;;
     "cluster status")
         case $previous in
-        --wait | --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        --wait | -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--wait --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
+        [[ -n $words ]] || words="$(a2 completions nodes 2>/dev/null) --wait --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
         ;;
     "cluster add")
         case $previous in
@@ -208,97 +284,66 @@ _a2() {
         ;;
     "cluster remove")
         case $previous in
-        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--force --stopped --yes --no-input --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
+        [[ -n $words ]] || words="--force --stopped --keep-secrets --yes --no-input --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
         ;;
     "cluster config")
         case $previous in
-        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="get set unset diff --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
+        [[ -n $words ]] || words="get set unset diff bind port tcp-keepalive timeout maxclients ready-lag-seconds cluster-enabled sentinel-password peer-admission copies zone weight replace-after redirect consistency login-timeout protected-mode requirepass acllog-max-len acl-pubsub-default tls-cert-file tls-key-file tls-key-file-pass tls-ca-cert-file tls-ca-cert-dir tls-auth-clients tls-auth-clients-user tls-protocols tls-ciphers tls-ciphersuites maxmemory maxmemory-policy maxmemory-samples lfu-log-factor lfu-decay-time maxmemory-clients fsync snapshot-after-bytes snapshot-compression snapshot-keep snapshot-keep-hours snapshot-keep-disk-percent snapshot-keep-ratio snapshot-keep-bytes scrub-interval backup-to backup-every-seconds backup-keep-seconds backup-log-seconds backup-public-key masteruser masterauth tls-replication tls-cluster tls-replication-ca-cert-file hz proto-max-bulk-len client-query-buffer-limit client-output-buffer-limit scripts script-memory-max script-time-limit busy-reply-threshold quota-wait conflicts-ignore strong-timeout strong-election-timeout pop-turn-ms notify-keyspace-events notify-keyspace-events-from-peers tracking-table-max-keys stream-node-max-entries stream-read stream-ordered-wait stream-idmp-duration stream-idmp-maxsize slowlog-log-slower-than slowlog-max-len latency-monitor-threshold latency-tracking latency-tracking-info-percentiles commandlog-request-larger-than commandlog-large-request-max-len commandlog-reply-larger-than commandlog-large-reply-max-len log-level --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
         ;;
     "cluster rotate")
         case $previous in
-        --overlap | --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        --overlap | -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
         -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="password peer-secret certificates --overlap -o --output --force --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
+        [[ -n $words ]] || words="password peer-secret certificates --overlap -o --output --force --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
         ;;
     "cluster upgrade")
         case $previous in
-        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--check --yes --no-input --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
+        [[ -n $words ]] || words="--check --yes --no-input --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json --help"
         ;;
     "cluster ")
         words="init status add join replace remove config rotate upgrade help -h --help"
-        ;;
-    "console "*)
-        index=2
-        [[ ${COMP_WORDS[2]} == console ]] && index=3
-        for ((; index < COMP_CWORD; index++)); do
-            case ${COMP_WORDS[index]} in
-            -h | --host | -p | --port | -s | --socket | -u | --uri | --user | -a | --password | --password-file | --sni | --cacert | --cacertdir | --cert | --cert-key | --node | -c | --command | -n | --database | -t | --timeout | -r | --repeat | -i | --interval | --eval | -X | --tag | -d | --delimiter | -D | --reply-delimiter | --pattern | --count | --color)
-                [[ ${COMP_WORDS[index + 1]} == "=" ]] && ((index++))
-                ((index++))
-                ;;
-            -*) ;;
-            *) return ;;
-            esac
-        done
-        case $previous in
-        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --node | -c | --command | -n | --database | -t | --timeout | -r | --repeat | -i | --interval | -X | --tag | -d | --delimiter | -D | --reply-delimiter | --pattern | --count) return ;;
-        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
-        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --eval) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --color) words="auto always never" ;;
-        esac
-        [[ -n $words ]] || words="A2.ADMIT A2.AUDIT A2.AWAIT A2.CONFLICTS A2.CONSISTENCY A2.DEBUG A2.DEL A2.DIGEST A2.DISPUTES A2.EVENTS A2.EXPEL A2.EXPORT A2.FILES A2.FORMAT A2.FORWARD A2.GET A2.GETMTIME A2.HEALTH A2.HISTORY A2.HOT A2.INIT A2.INVITE A2.KEYSPACE A2.LEAVE A2.LINK A2.META A2.METRICS A2.MIGRATION A2.PEERS A2.PLACEMENT A2.READ A2.READY A2.RECORDS A2.REDEEM A2.RELAY A2.REPORT A2.RESTORE A2.RETIRE A2.SCAN A2.SET A2.SYNC A2.TOKEN A2.UPGRADE A2.VERSIONS ACL APPEND ASKING AUTH BGREWRITEAOF BGSAVE BITCOUNT BITFIELD BITFIELD_RO BITOP BITPOS BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN CL.THROTTLE CLIENT CLUSTER CLUSTERSCAN COMMAND COMMANDLOG CONFIG COPY DBSIZE DEBUG DECR DECRBY DEL DELETE DELEX DELIFEQ DIGEST DISCARD DUMP ECHO EVAL EVALSHA EVALSHA_RO EVAL_RO EXEC EXISTS EXPIRE EXPIREAT EXPIRETIME FCALL FCALL_RO FLUSHALL FLUSHDB FT.AGGREGATE FT.ALIASADD FT.ALIASDEL FT.ALIASUPDATE FT.ALTER FT.CREATE FT.CURSOR FT.DROPINDEX FT.INFO FT.SEARCH FT._LIST FUNCTION GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO GEORADIUS_RO GEOSEARCH GEOSEARCHSTORE GET GETBIT GETDEL GETEX GETRANGE GETSET HDEL HELLO HEXISTS HEXPIRE HEXPIREAT HEXPIRETIME HGET HGETALL HGETDEL HGETEX HINCRBY HINCRBYFLOAT HKEYS HLEN HMGET HMSET HOTKEYS HPERSIST HPEXPIRE HPEXPIREAT HPEXPIRETIME HPTTL HRANDFIELD HSCAN HSET HSETEX HSETNX HSTRLEN HTTL HVALS INCR INCRBY INCRBYFLOAT INCREX INFO JSON.ARRAPPEND JSON.ARRINDEX JSON.ARRINSERT JSON.ARRLEN JSON.ARRPOP JSON.ARRTRIM JSON.CLEAR JSON.DEBUG JSON.DEL JSON.FORGET JSON.GET JSON.MERGE JSON.MGET JSON.MSET JSON.NUMINCRBY JSON.NUMMULTBY JSON.NUMPOWBY JSON.OBJKEYS JSON.OBJLEN JSON.RESP JSON.SET JSON.STRAPPEND JSON.STRLEN JSON.TOGGLE JSON.TYPE KEYS LASTSAVE LATENCY LCS LINDEX LINSERT LLEN LMOVE LMPOP LOLWUT LPOP LPOS LPUSH LPUSHX LRANGE LREM LSET LTRIM MEMORY MGET MIGRATE MODULE MONITOR MOVE MSET MSETEX MSETNX MULTI OBJECT PERSIST PEXPIRE PEXPIREAT PEXPIRETIME PFADD PFCOUNT PFDEBUG PFMERGE PFSELFTEST PING PSETEX PSUBSCRIBE PSYNC PTTL PUBLISH PUBSUB PUNSUBSCRIBE QUIT QUOTADEL QUOTAGET QUOTAINCR QUOTASET QUOTATAKE RANDOMKEY READONLY READWRITE RENAME RENAMENX REPLCONF REPLICAOF RESET RESTORE RESTORE-ASKING ROLE RPOP RPOPLPUSH RPUSH RPUSHX SADD SAVE SCAN SCARD SCRIPT SDIFF SDIFFSTORE SELECT SET SETBIT SETEX SETNX SETRANGE SHUTDOWN SINTER SINTERCARD SINTERSTORE SISMEMBER SLAVEOF SLOWLOG SMEMBERS SMISMEMBER SMOVE SORT SORT_RO SPOP SPUBLISH SRANDMEMBER SREM SSCAN SSUBSCRIBE STRLEN SUBSCRIBE SUBSTR SUNION SUNIONSTORE SUNSUBSCRIBE SWAPDB SYNC TIME TOUCH TTL TYPE UNLINK UNSUBSCRIBE UNWATCH WAIT WAITAOF WATCH XACK XACKDEL XADD XAUTOCLAIM XCFGSET XCLAIM XDEL XDELEX XGROUP XIDMPRECORD XINFO XLEN XNACK XPENDING XRANGE XREAD XREADGROUP XREVRANGE XSETID XTRIM ZADD ZCARD ZCOUNT ZDIFF ZDIFFSTORE ZINCRBY ZINTER ZINTERCARD ZINTERSTORE ZLEXCOUNT ZMPOP ZMSCORE ZPOPMAX ZPOPMIN ZRANDMEMBER ZRANGE ZRANGEBYLEX ZRANGEBYSCORE ZRANGESTORE ZRANK ZREM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE ZREVRANGE ZREVRANGEBYLEX ZREVRANGEBYSCORE ZREVRANK ZSCAN ZSCORE ZUNION ZUNIONSTORE -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --node -c --command -n --database -4 --ipv4 -6 --ipv6 -t --timeout -2 --resp2 -3 --resp3 -r --repeat -i --interval --eval -x --stdin -X --tag --quoted-input -e --fail --no-fail --read-only --yes --raw --no-raw -d --delimiter -D --reply-delimiter --csv --table --stat --latency --latency-history --memkeys --hotkeys --bigkeys --scan --pattern --count --pipe --json --color -q --quiet --help"
-        ;;
-    "top "*)
-        case $previous in
-        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --node | -n | --database | -i | --interval | -t | --timeout) return ;;
-        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
-        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --color) words="auto always never" ;;
-        esac
-        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --node -n --database -i --interval -t --timeout --read-only --json --color -q --quiet --help"
         ;;
     "bench run" | "bench "-*)
         index=2
         [[ ${COMP_WORDS[2]} == run ]] && index=3
         for ((; index < COMP_CWORD; index++)); do
             case ${COMP_WORDS[index]} in
-            -h | --host | -p | --port | -s | --socket | -u | --uri | --user | -a | --password | --password-file | --sni | --cacert | --cacertdir | --cert | --cert-key | --dbnum | --targets | --spread | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | --arrival | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --workload | --command | --ttl | -t | --tests | --mix | --dist | --precision | --percentiles | --hdr | --json | --fail-if | --max-error-rate | --interval | --grpc)
+            -h | --host | -p | --port | -s | --socket | -u | --uri | --user | -a | --password | --password-file | --sni | --cacert | --cacertdir | --cert | --cert-key | --db | --node | --balance | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | --arrival | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --workload | --command | --ttl | -t | --tests | --mix | --dist | --precision | --percentiles | --hdr | -o | --output | --fail-if | --max-error-rate | --interval | --grpc)
                 [[ ${COMP_WORDS[index + 1]} == "=" ]] && ((index++))
                 ((index++))
                 ;;
@@ -307,112 +352,117 @@ _a2() {
             esac
         done
         case $previous in
-        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --command | --ttl | -t | --tests | --mix | --dist | --precision | --percentiles | --fail-if | --max-error-rate | --interval | --grpc) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --db | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -k | --keepalive | --runs | -n | --requests | --duration | --warmup | --rate | --ramp | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --command | --ttl | -t | --tests | --mix | --dist | --precision | --percentiles | --fail-if | --max-error-rate | --interval | --grpc) return ;;
         -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --spread) words="pinned round-robin" ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        --balance) words="pinned round-robin" ;;
         --arrival) words="fixed poisson" ;;
         --workload) words="cache sessions limiter queue leaderboard" ;;
         --hdr) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed --cluster --workload --command --ttl -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --grpc --help"
+        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --db -3 --resp3 --node --balance --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed --cluster --workload --command --ttl -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json -o --output --fail-if --max-error-rate --interval --grpc --help"
         ;;
     "bench load")
         case $previous in
-        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --ttl | --precision | --percentiles | --fail-if | --max-error-rate | --interval) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --db | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --ttl | --precision | --percentiles | --fail-if | --max-error-rate | --interval) return ;;
         -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --spread) words="pinned round-robin" ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        --balance) words="pinned round-robin" ;;
         --hdr) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -r --keyspace -d --value-size --key-prefix --seed --verify --ttl -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --help"
+        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --db -3 --resp3 --node --balance --connections-per-node -c --clients -P --pipeline --threads -r --keyspace -d --value-size --key-prefix --seed --verify --ttl -q --quiet --csv --precision --percentiles --hdr --json -o --output --fail-if --max-error-rate --interval --help"
         ;;
     "bench converge")
         case $previous in
-        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -n | --requests | --duration | --warmup | --rate | --ramp | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --dist | --partition | --poll-step | --drain-timeout | --fail-if | --max-error-rate | --interval) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --db | --connections-per-node | -c | --clients | -P | --pipeline | --threads | -n | --requests | --duration | --warmup | --rate | --ramp | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --dist | --partition | --poll-step | --drain-timeout | --fail-if | --max-error-rate | --interval) return ;;
         -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --spread) words="pinned round-robin" ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        --balance) words="pinned round-robin" ;;
         --arrival) words="fixed poisson" ;;
-        --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed --dist --partition --poll-step --drain-timeout --keep --json --fail-if --max-error-rate --interval --help"
+        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --db -3 --resp3 --node --balance --connections-per-node -c --clients -P --pipeline --threads -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed --dist --partition --poll-step --drain-timeout --keep-keys --json -o --output --fail-if --max-error-rate --interval --help"
         ;;
     "bench linearizable")
         case $previous in
-        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --local | --connections-per-node | --duration | --key-prefix | --seed | --faults | --drain-timeout) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --db | --local | --connections-per-node | --duration | --key-prefix | --seed | --faults | --drain-timeout) return ;;
         -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum --targets --local --connections-per-node --duration --key-prefix --seed --faults --drain-timeout --keep --json --help"
+        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --db --node --local --connections-per-node --duration --key-prefix --seed --faults --drain-timeout --keep-keys --json -o --output --help"
         ;;
     "bench chaos")
         case $previous in
         --local | --copies | --duration | --rate | --seed | --faults | --plant | --drain-timeout) return ;;
         --binary) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
-        --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--local --copies --binary --dir --duration --rate --seed --faults --plant --drain-timeout --json -h --help"
+        [[ -n $words ]] || words="--local --copies --binary --dir --duration --rate --seed --faults --plant --drain-timeout --json -o --output -h --help"
         ;;
     "bench versus")
         case $previous in
-        --user | -a | --password | --sni | --dbnum | -c | --clients | -P | --pipeline | --threads | --rounds | --duration | -n | --requests | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --command | --ttl | -t | --tests | --mix | --dist | --threshold) return ;;
+        --user | -a | --password | --sni | --db | -c | --clients | -P | --pipeline | --threads | --rounds | --duration | -n | --requests | -r | --keyspace | -d | --value-size | --key-prefix | --seed | --command | --ttl | -t | --tests | --mix | --dist | --threshold) return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --workload) words="cache sessions limiter queue leaderboard" ;;
-        --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 -c --clients -P --pipeline --threads --rounds --duration -n --requests -r --keyspace -d --value-size --key-prefix --seed --cluster --workload --command --ttl -t --tests --mix --dist --verify --threshold --json -h --help"
+        [[ -n $words ]] || words="--user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --db -3 --resp3 -c --clients -P --pipeline --threads --rounds --duration -n --requests -r --keyspace -d --value-size --key-prefix --seed --cluster --workload --command --ttl -t --tests --mix --dist --verify --threshold --json -o --output -h --help"
         ;;
     "bench compare")
         case $previous in
         --threshold | --fail-if) return ;;
-        --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
         if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
-        [[ -n $words ]] || words="--threshold --json --fail-if -h --help"
+        [[ -n $words ]] || words="--threshold --fail-if --json -o --output -h --help"
         ;;
     "bench replay")
         case $previous in
-        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --dbnum | --targets | --connections-per-node | -c | --clients | -P | --pipeline | --threads | --speed | --precision | --percentiles | --fail-if | --max-error-rate | --interval) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni | --db | --connections-per-node | -c | --clients | -P | --pipeline | --threads | --speed | --precision | --percentiles | --fail-if | --max-error-rate | --interval) return ;;
         -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --spread) words="pinned round-robin" ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        --balance) words="pinned round-robin" ;;
         --hdr) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
-        --json) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
         if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
-        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads --speed -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --help"
+        [[ -n $words ]] || words="-h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --db -3 --resp3 --node --balance --connections-per-node -c --clients -P --pipeline --threads --speed -q --quiet --csv --precision --percentiles --hdr --json -o --output --fail-if --max-error-rate --interval --help"
         ;;
     "bench ")
-        words="run load converge linearizable chaos versus compare replay help -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --dbnum -3 --resp3 --targets --spread --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed --cluster --workload --command --ttl -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json --fail-if --max-error-rate --interval --grpc --help"
+        words="run load converge linearizable chaos versus compare replay help -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --db -3 --resp3 --node --balance --connections-per-node -c --clients -P --pipeline --threads -k --keepalive -l --loop -I --idle --runs -n --requests --duration --warmup --rate --ramp --arrival -r --keyspace -d --value-size --key-prefix --seed --cluster --workload --command --ttl -t --tests --mix --dist --verify -q --quiet --csv --precision --percentiles --hdr --json -o --output --fail-if --max-error-rate --interval --grpc --help"
         ;;
     "backup key")
         if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
@@ -420,41 +470,49 @@ _a2() {
         ;;
     "backup schedule")
         case $previous in
-        --every | --keep | --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        --every | --keep | -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
         --key-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--every --keep --key-file --unencrypted --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        [[ -n $words ]] || words="--every --keep --key-file --unencrypted --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "backup run")
         case $previous in
-        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        [[ -n $words ]] || words="--node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "backup list")
-        [[ -n $words ]] || words="--json -q --quiet -h --help"
+        case $previous in
+        --cluster-id | --without) return ;;
+        esac
+        [[ -n $words ]] || words="--cluster-id --without --json -q --quiet -h --help"
         ;;
     "backup verify")
         case $previous in
         --until | --cluster-id | --without) return ;;
         --key-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--key-file --until --cluster-id --without --all --json -q --quiet -h --help"
+        [[ -n $words ]] || words="--key-file --until --cluster-id --without --all --force --json -q --quiet -h --help"
         ;;
     "backup restore")
         case $previous in
-        --until | --cluster-id | --without | --into | --user | -a | --password | --sni) return ;;
+        --until | --cluster-id | --without | --user | -a | --password | --sni) return ;;
         --key-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --into) words="$(a2 completions nodes 2>/dev/null) " ;;
         -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
@@ -464,22 +522,30 @@ _a2() {
         esac
         [[ -n $words ]] || words="--key-file --until --cluster-id --without --into -o --output --force --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
         ;;
+    "backup prune")
+        case $previous in
+        --keep | --backup | --cluster-id) return ;;
+        esac
+        [[ -n $words ]] || words="--keep --backup --all --cluster-id --dry-run --force --yes --no-input --json -q --quiet -h --help"
+        ;;
     "backup ")
-        words="key schedule run list verify restore help --json -q --quiet -h --help"
+        words="key schedule run list verify restore prune help --json -q --quiet -h --help"
         ;;
     "snapshot save")
         case $previous in
-        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
         -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --format) words="bin json ndjson resp" ;;
         --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="-o --output --format --data-dir --cluster --partial --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        [[ -n $words ]] || words="-o --output --format --data-dir --cluster --partial --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "snapshot status")
         if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
@@ -523,7 +589,7 @@ _a2() {
         ;;
     "snapshot import-rdb")
         case $previous in
-        --counter-keys | --node-id | --cluster | --into | --key | --user | -a | --password | --sni) return ;;
+        --counter-keys | --node-id | --cluster-name | --into | --key | --user | -a | --password | --sni) return ;;
         -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
@@ -532,7 +598,7 @@ _a2() {
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
         if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
-        [[ -n $words ]] || words="-o --output --counter-keys --node-id --check --follow --force --skip-unsupported --cluster --into --keep-existing --key --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
+        [[ -n $words ]] || words="-o --output --counter-keys --node-id --check --follow --force --skip-unsupported --cluster-name --into --keep-existing --key --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
         ;;
     "snapshot export-rdb")
         case $previous in
@@ -582,99 +648,114 @@ _a2() {
         ;;
     "inspect key")
         case $previous in
-        --db | --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        --db | -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
         --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--data-dir --db --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        [[ -n $words ]] || words="--data-dir --db --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect history")
         case $previous in
-        --db | --from | --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        --db | --from | -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
         --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--data-dir --db --from --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        [[ -n $words ]] || words="--data-dir --db --from --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect digest")
         case $previous in
-        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
-        --depth) words="root partition bucket key" ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--depth --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        [[ -n $words ]] || words="$(a2 completions nodes 2>/dev/null) --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect versions")
         case $previous in
-        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        [[ -n $words ]] || words="$(a2 completions nodes 2>/dev/null) --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect peers")
         case $previous in
-        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        [[ -n $words ]] || words="$(a2 completions nodes 2>/dev/null) --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect node")
         case $previous in
-        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        [[ -n $words ]] || words="$(a2 completions nodes 2>/dev/null) --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect doctor")
         case $previous in
-        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
         --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--data-dir --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        [[ -n $words ]] || words="$(a2 completions nodes 2>/dev/null) --data-dir --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect ")
         words="log segments snapshot key history digest versions peers node doctor help --json -q --quiet -h --help"
         ;;
     "report "*)
         case $previous in
-        --node | -h | --host | -p | --port | --user | -a | --password | --sni) return ;;
-        -o | --out) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="-o --out --node -h --host -p --port --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure -q --quiet --help"
+        [[ -n $words ]] || words="$(a2 completions nodes 2>/dev/null) -o --output --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure -q --quiet --help"
         ;;
     "certificates authority")
         case $previous in
@@ -703,10 +784,10 @@ _a2() {
     "generate "*)
         case $previous in
         --region | --regions | --domain) return ;;
-        -o | --out) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        -o | --output) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --man-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="unit dockerfile compose kubernetes helm dashboard alerts debian proto -o --out --man-dir --region --regions --domain -h --help"
+        [[ -n $words ]] || words="unit dockerfile compose kubernetes helm dashboard alerts debian proto -o --output --man-dir --region --regions --domain -h --help"
         ;;
     "completions "*)
         [[ -n $words ]] || words="bash zsh fish -h --help"
@@ -721,7 +802,7 @@ _a2() {
         words="run load converge linearizable chaos versus compare replay"
         ;;
     "help backup")
-        words="key schedule run list verify restore"
+        words="key schedule run list verify restore prune"
         ;;
     "help snapshot")
         words="save status verify restore diff convert import-rdb export-rdb"
@@ -733,7 +814,7 @@ _a2() {
         words="authority server client"
         ;;
     "help "*)
-        [[ -n $words ]] || words="demo serve cluster console top bench backup snapshot migrate inspect report certificates generate completions version help first-cluster connections monitoring search security kubernetes backup replace partition undo strong spread tier upgrade moving-from-redis -h --help"
+        [[ -n $words ]] || words="audit-failing backup backup-behind backup-check backup-fork backup-gap backup-held backup-incomplete bench big-key cache-thrashing catching-up certificate-expired certificate-expiring certificates change-not-applied client-buffers-large clients-dropped clients-waiting clock-ahead clock-behind cluster commands-failing completions conflicts connections connections-low connections-refused console copies-missing data-flushed demo directory-lost disk-full disk-low disk-running-out disk-slow evicting-early files-damaged first-cluster following-redis generate handshakes-failing health-unknown help history-forked hot-key inspect isolated keys-disputed keys-diverged keyspace-damaged keyspace-loading kubernetes latency-high link-down link-flapping link-tunnelled logins-failing loop-stalled member-joining memory-full memory-low memory-running-out migrate monitoring move-cancelled move-unfinished moves-without-memory moving-from-redis no-quorum node-stalled node-unreachable not-ready other-cluster overloaded partition partitions-moving partitions-unavailable peer-port-closed placement-uneven replace replication-lag report restore-incomplete script-slow search secrets-not-rotated security serve settings-differ snapshot snapshot-failed source-lost spread stability-stalled status strong tier tier-blocking tier-low tier-unsettled top undo upgrade version voter-down votes-pending writes-refused writes-uncertain -h --help"
         ;;
     esac
     mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")

@@ -33,9 +33,9 @@ func generate(_ arguments: ParsedArguments) throws(UsageError) -> Int32 {
         case "proto": ProtoFile.served.map { ($0.path, $0.text) }
         default: throw UsageError("generate needs one of: \(arguments.subcommand.operandWords.joined(separator: ", "))")
         }
-    guard let directory = arguments.value("out"), !directory.isEmpty else {
-        guard kind != "helm" else { throw UsageError("a chart is several files: give --out DIR") }
-        guard kind != "debian" else { throw UsageError("a package is several files: give --out DIR") }
+    guard let directory = arguments.value("output"), !directory.isEmpty else {
+        guard kind != "helm" else { throw UsageError("a chart is several files: give --output DIR") }
+        guard kind != "debian" else { throw UsageError("a package is several files: give --output DIR") }
         Terminal.print(files.map(\.text).joined(separator: "\n"))
         return ExitStatus.success
     }

@@ -20,6 +20,7 @@ private func run(_ words: [String]) -> Int32 {
         }
         try ClientSecurity.adopt(arguments)
         switch arguments.subcommand.name {
+        case _ where ConsoleMain.printsView(arguments.invoked): return ConsoleMain.run(arguments)
         case "serve": return try serve(arguments)
         case "demo": return DemoMain.run(arguments)
         case "bench": return BenchMain.run(arguments)
@@ -32,7 +33,10 @@ private func run(_ words: [String]) -> Int32 {
         case "certificates": return CertificatesMain.run(arguments)
         case "generate": return try generate(arguments)
         case "console": return ConsoleMain.run(arguments)
-        case "top": return ConsoleMain.run(arguments)
+        case "undo": return SnapshotMain.undo(arguments)
+        case "completions" where arguments.operands == ["nodes"]:
+            Terminal.print(Completions.nodeNames.map { $0 + "\n" }.joined())
+            return ExitStatus.success
         case "completions": return print(arguments, oneOf: arguments.subcommand.operandWords, Completions.script)
         case "man": return print(arguments, oneOf: ManualPages.generated, ManualPages.page)
         case "version":

@@ -37,7 +37,7 @@ extension EndToEnd {
                     "snapshot save --node NODE -o FILES/good.a2s", "snapshot save --node OTHER -o FILES/differs.a2s",
                     "snapshot restore FILES/good.a2s --data-dir FILES/data",
                     "snapshot convert FILES/good.a2s -o FILES/good.json",
-                    "bench -p PORT -n 100 -t get -q --json FILES/run.json",
+                    "bench -p PORT -n 100 -t get -q -o FILES/run.json",
                 ] {
                     let result = try run(words)
                     guard result.exit == .exited(0) else { throw TestSupportError("\(words): \(result.output)") }
@@ -91,6 +91,13 @@ extension EndToEnd {
             2 cluster init --address h
             0 cluster status --node NODE
             0 cluster status NODE
+            0 status --node NODE
+            2 status --wait soon
+            3 status --node NOBODY
+            4 status --node GUARDED
+            2 undo soon --node NODE
+            3 undo --node NOBODY
+            4 undo --node GUARDED
             3 cluster status --node NOBODY
             4 cluster status --node GUARDED
             2 cluster add
@@ -186,7 +193,7 @@ extension EndToEnd {
             3 bench -p CLOSED -n 1 -q
             4 bench -p LOCKED -n 1 -q
             4 bench -p LOCKED -a wrong -n 1 -q PING
-            2 bench -p PORT -n 10 -q --json FILES/none/x PING
+            2 bench -p PORT -n 10 -q -o FILES/none/x PING
             0 bench load -p PORT -r 100 -q
             2 bench load -p PORT -r x
             3 bench load -p CLOSED -r 10
@@ -206,10 +213,10 @@ extension EndToEnd {
             5 bench compare FILES/run.json FILES/other.json
             5 bench compare FILES/run.json FILES/junk
             1 bench compare FILES/run.json FILES/run.json --fail-if p50>0us
-            1 bench converge --targets NODE,OTHER --duration 200ms --drain-timeout 200ms
-            2 bench converge --targets NODE
-            3 bench converge --targets NODE,NOBODY --duration 1s
-            4 bench converge --targets NODE,GUARDED --duration 1s
+            1 bench converge --node NODE,OTHER --duration 200ms --drain-timeout 200ms
+            2 bench converge --node NODE
+            3 bench converge --node NODE,NOBODY --duration 1s
+            4 bench converge --node NODE,GUARDED --duration 1s
 
             0 snapshot save --node NODE -o FILES/again.a2s
             2 snapshot save --node NODE
@@ -307,7 +314,7 @@ extension EndToEnd {
                 """
             ),
             (
-                ":nodes :digest :lag :map :top :diff+word :meta+word :meta+word+--all :probe",
+                ":status :digest :lag :top :show+--nodes+word :show+--meta+word :show+--meta+word+--all :lag+--probe",
                 """
                 0 console -p PORT --json -c VIEW
                 2 console -p PORT -c VIEW+--nonsense
@@ -316,7 +323,7 @@ extension EndToEnd {
                 """
             ),
             (
-                ":nodes :digest :lag :map :top :diff+word :meta+word+--all :probe",
+                ":status :digest :lag :top :show+--nodes+word :show+--meta+word+--all :lag+--probe",
                 "1 console --node NODE --node NOBODY -c VIEW"
             ),
         ]

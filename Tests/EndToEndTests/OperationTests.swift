@@ -129,7 +129,7 @@ extension EndToEnd {
                 ["--log-format", "json", "--maxclients", "5", "--maxmemory", "1", "--log-level", "info"])
             let clients = try (0..<5).map { _ in try server.connect() }
             for client in clients { _ = try client.call("PING") }
-            for _ in 0..<50 { _ = try server.connect().receiveToEnd() }
+            for _ in 0..<50 { #expect(try server.connect().call("PING").isError) }
             _ = try clients[0].call("SET", "k", "v")
             for _ in 0..<20 {
                 #expect(try clients[0].call("SET", "k", "v").string?.hasPrefix("OOM") == true)

@@ -4,6 +4,7 @@ import A2Base
 import A2CRDT
 import A2Commands
 import A2Execution
+import A2Health
 import A2Keyspace
 import A2Membership
 import A2NodeState
@@ -353,8 +354,8 @@ extension Cluster {
                 guard let peer = report.peers.first(where: { $0.replica == other }) else {
                     return "\(name) does not know \(other)"
                 }
-                if peer.outgoing != "up" { return "the link of \(name) to \(other) is \(peer.outgoing)" }
-                if peer.incoming != "up" { return "the link of \(name) from \(other) is \(peer.incoming)" }
+                if peer.outgoing != .up { return "the link of \(name) to \(other) is \(peer.outgoing)" }
+                if peer.incoming != .up { return "the link of \(name) from \(other) is \(peer.incoming)" }
                 if peer.health != "alive" { return "\(other) is \(peer.health) to \(name)" }
                 if peer.membership != "member" {
                     return "\(other) is \(peer.membership) to \(name), which knows \(describe(report))"

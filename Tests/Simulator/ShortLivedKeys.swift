@@ -5,6 +5,7 @@
 import A2Base
 import A2CRDT
 import A2Commands
+import A2Health
 import A2Keyspace
 import A2Membership
 import A2NodeState
@@ -103,7 +104,7 @@ extension Cluster {
     /// The key's keeper is this node, or a peer whose heartbeats arrive.
     private func openSession(_ index: Int, _ node: ClusterNode) {
         let heard = node.report.peers.filter {
-            $0.incoming == "up" && ($0.silentMilliseconds ?? .max) < 1000 && ($0.lagMilliseconds ?? .max) < 1000
+            $0.incoming == .up && ($0.silentMilliseconds ?? .max) < 1000 && ($0.lagMilliseconds ?? .max) < 1000
         }
         let keeper = pick(
             [index] + heard.map { Int($0.node) - 1 })

@@ -63,6 +63,8 @@ public struct ProcessReadings: Sendable {
     public var clientHosts = FrequentValues<[UInt8]>()
     /// CPU time of all event loops.
     public var loopCPUMicroseconds: Int64 = 0
+    /// Up to a second old.
+    public var oldestWait: OldestWait?
     public var hasStalledLoop = false
 
     public init() {}

@@ -3,7 +3,7 @@
 public struct ClusterHealth: Equatable, Sendable {
     /// By name.
     public let nodes: [NodeHealth]
-    /// The worst first.
+    /// Causes before their symptoms, and otherwise the worst first.
     public private(set) var findings: [Finding] = []
 
     /// Each answer has a node's own report, and then those that its peers have sent it, which are a little older.
@@ -28,16 +28,19 @@ public struct ClusterHealth: Equatable, Sendable {
             if finding.code == .linkDown, !withoutLinks.isDisjoint(with: ends) { continue }
             add(finding)
         }
-        findings.sort { $0.severity.rank < $1.severity.rank }
+        findings.sort { $0.rank < $1.rank }
     }
 
-    public static let linkAdvice = "check that node, and the network between the peer ports. See: a2 help partition"
+    public static let linkAdvice = "check that node, and the network between the peer ports; see: a2 help partition"
 
     private mutating func add(_ finding: Finding) {
         let index = findings.firstIndex { other in
             guard other.code == finding.code else { return false }
             if finding.code == .linkDown { return other.nodes == [finding.subject] && finding.nodes == [other.subject] }
-            return finding.isShared && other.subject == finding.subject
+            guard other.subject == finding.subject else { return false }
+            // Every node has a copy of a big key, and the same advice for it.
+            let isSame = other.key == finding.key && (finding.key != nil || other.evidence == finding.evidence)
+            return finding.isShared || isSame && other.nextStep == finding.nextStep
         }
         guard let index else { return findings.append(finding) }
         if finding.code == .linkDown {

@@ -28,6 +28,18 @@ public struct Finding: Equatable, Sendable {
         public static let partitionsUnavailable: Code = "partitions-unavailable"
 
         public var isAboutLinks: Bool { [.nodeUnreachable, .linkDown, .isolated].contains(self) }
+        /// It usually follows from another finding, so it is listed below the others.
+        public var isSymptom: Bool { Self.symptoms.contains(self) }
+
+        /// The application causes it, so it is no reason to delay the restart of the next node.
+        public var isOfApplication: Bool { ["conflicts", "cache-thrashing", "logins-failing"].contains(self) }
+
+        private static let symptoms: Set<Code> = [
+            "clients-waiting", "commands-failing", "no-quorum", "voter-down", .partitionsUnavailable, "copies-missing",
+            "replication-lag", "node-stalled", "stability-stalled", "tier-unsettled", "votes-pending",
+            "backup-incomplete", "loop-stalled", "overloaded", .healthUnknown,
+        ]
+
         public var stopsWrites: Bool {
             [.writesRefused, .memoryFull, .diskFull, .followingRedis].contains(self)
         }
@@ -69,6 +81,15 @@ public struct Finding: Equatable, Sendable {
 
     public var isProblem: Bool { severity != .notice }
 
+    /// Causes come before their symptoms, and then the worst first. Notices are last.
+    var rank: Int { isProblem ? severity.rank + (code.isSymptom ? 2 : 0) : 4 }
+
+    /// The next step in two parts: the advice, and the shell command with which it ends, if there is one.
+    public var remedy: (advice: String, command: String?) {
+        guard let start = nextStep.firstRange(of: ": a2 ") else { return (nextStep, nil) }
+        return (String(nextStep[..<start.lowerBound]), String(nextStep[start.lowerBound...].dropFirst(2)))
+    }
+
     /// "eu, us", or "eu and 11 more".
     public var place: String {
         nodes.count > 3 ? "\(nodes[0]) and \(nodes.count - 1) more" : nodes.joined(separator: ", ")
@@ -95,5 +116,13 @@ extension String {
             case ..<172_800: "\(seconds / 3600) h"
             default: "\(seconds / 86_400) days"
             }
+    }
+}
+
+extension String {
+    /// The text as one word of a shell command.
+    public var shellWord: String {
+        let isPlain = !isEmpty && allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_.,:/@=+".contains($0)) }
+        return isPlain ? self : "'" + replacing("'", with: "'\\''") + "'"
     }
 }

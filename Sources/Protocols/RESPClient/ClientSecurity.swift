@@ -38,6 +38,7 @@ public enum ClientSecurity {
     private struct State {
         var encryptsAll = false
         var allowsPlainScheme = false
+        var isInsecure = false
         var serverName: String?
         var context: TLSContext?
         var givenFlags: [String] = []
@@ -65,7 +66,8 @@ public enum ClientSecurity {
         do {
             let adopted = State(
                 encryptsAll: true, allowsPlainScheme: !arguments.has("tls") && namesEncryptedNode(arguments),
-                serverName: given.serverName, context: try TLSContext(given.profile), givenFlags: flags)
+                isInsecure: arguments.has("insecure"), serverName: given.serverName,
+                context: try TLSContext(given.profile), givenFlags: flags)
             state.withLock { $0 = adopted }
         } catch { throw UsageError(error.description) }
     }
@@ -84,7 +86,9 @@ public enum ClientSecurity {
         guard endpoint.socketPath == nil, known.encryptsAll || endpoint.scheme == .encrypted else { return nil }
         if endpoint.scheme == .plain, known.allowsPlainScheme { return nil }
         do {
-            if let own = endpoint.security {
+            if var own = endpoint.security {
+                // A saved connection must not keep the operator from replacing certificates that have expired.
+                if known.isInsecure { own.profile.verification = .none }
                 return try TLSStream(socket, TLSContext(own.profile), .dialler(name: own.serverName ?? endpoint.host))
             }
             var profile = TLSProfile()

@@ -57,6 +57,16 @@ public struct NamedNodes: Sendable {
         return try Endpoint(uri: text)
     }
 
+    /// The server that -h and -p name. If a saved connection leads there, it has the login and the TLS settings.
+    public func endpoint(host: String?, port: UInt16?) throws(ClientError) -> Endpoint {
+        let given = Endpoint(host: host ?? "127.0.0.1", port: port ?? Endpoint.portDefault)
+        let hosts = host.map { [$0] } ?? ["127.0.0.1", "localhost", "::1"]
+        let saved = endpoints.first { $0.socketPath == nil && $0.port == given.port && hosts.contains($0.host) }
+        guard var found = try saved?.name.flatMap(usable) else { return given }
+        found.database = 0
+        return found
+    }
+
     private func usable(_ name: String) throws(ClientError) -> Endpoint? {
         if let failure = failures[name] { throw .usage(failure) }
         return find(name)
@@ -65,13 +75,11 @@ public struct NamedNodes: Sendable {
     public func member(named name: String) -> Endpoint? {
         guard !Endpoint.isAddress(name), name != "localhost", var known = try? usable(Self.defaultName),
             let connection = try? Connection(known, timeoutMilliseconds: 2000),
-            let replies = try? connection.pipeline([["INFO", "a2"], ["A2.PEERS"]].map { $0.map { Array($0.utf8) } })
+            let info = (try? connection.call("INFO", "a2"))?.text
         else { return nil }
-        if InfoText(replies[0].text ?? "")["a2_name"] != name {
-            let peer = replies[1].elements?.last {
-                $0["name"]?.text == name && ["member", "joining"].contains($0["membership"]?.text)
-            }
-            guard let sibling = peer?["client-address"]?.text.flatMap(known.sibling) else { return nil }
+        if InfoText(info)["a2_name"] != name {
+            let peer = try? connection.peers(timeoutMilliseconds: 2000).last { $0.name == name }
+            guard let sibling = peer.flatMap({ known.sibling($0.clientAddress) }) else { return nil }
             known = sibling
         }
         known.name = name

@@ -208,10 +208,3 @@ extension ByteBuffer {
         }
     }
 }
-
-extension Endpoint {
-    /// Loopback addresses for servers that a tool starts itself.
-    public static func unused(_ count: Int) throws(SystemError) -> [Endpoint] {
-        try Socket.freePorts(count).map { Endpoint(port: $0) }
-    }
-}

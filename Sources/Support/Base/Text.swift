@@ -10,8 +10,15 @@ extension String {
         }
     }
 
-    /// A size such as "1.50M", as in INFO's _human fields.
+    /// A size as every tool, finding and log line of a2 writes it: "512 B", "1.5 KB", "2.0 GB".
     public init(humanBytes bytes: Int) {
+        let units: [(Double, String)] = [(0x1p40, "TB"), (0x1p30, "GB"), (0x1p20, "MB"), (0x1p10, "KB")]
+        let unit = units.first { Double(bytes) >= $0.0 }
+        self = unit.map { String(fixed: Double(bytes) / $0, decimals: 1) + " " + $1 } ?? "\(bytes) B"
+    }
+
+    /// A size such as "1.50M", only for output that has to match that of Redis.
+    public init(redisBytes bytes: Int) {
         let units: [(Double, String)] = [
             (0x1p50, "P"), (0x1p40, "T"), (0x1p30, "G"), (0x1p20, "M"), (0x1p10, "K"),
         ]

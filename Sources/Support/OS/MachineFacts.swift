@@ -10,6 +10,13 @@ public enum MachineFacts {
         return (Int(facts.f_bavail) * Int(facts.f_frsize), Int(facts.f_blocks) * Int(facts.f_frsize))
     }
 
+    /// Why no file can be created in a directory that has the file `marker`; nil if one can.
+    public static func fault(ofDirectory path: String, marker: String) -> String? {
+        if simulated != nil { return nil }
+        if access(path + "/" + marker, F_OK) != 0, errno == ENOENT { return "was deleted, emptied or unmounted" }
+        return access(path, W_OK) == 0 ? nil : "is not writable"
+    }
+
     /// As df prints it: blocks that are reserved for other users count as neither used nor free.
     public static func diskUsedPercent(_ path: String) -> Int? {
         if let (free, total) = simulated?.diskSpace { return 100 - free * 100 / total }

@@ -46,7 +46,7 @@ public enum InitialImport {
         Terminal.printError("a2: importing \(dump) into the new data directory \(directory)\n")
         defer { _ = RawFile.remove(snapshot) }
         let steps = [
-            ["import-rdb", dump, "--output", snapshot, "--cluster", settings.text(.cluster)],
+            ["import-rdb", dump, "--output", snapshot, "--cluster-name", settings.text(.cluster)],
             ["restore", snapshot, "--data-dir", directory, "--force"],
         ]
         for step in steps {

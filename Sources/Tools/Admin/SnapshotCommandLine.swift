@@ -17,6 +17,29 @@ extension Subcommand {
             ],
             environment: [SharedFlags.passwordVariable], seeAlso: ["a2-undo(7)", "redis-check-rdb(1)"]))
 
+    public static let undo = Subcommand(
+        "undo", "List what can be undone, and undo a flush or wrong writes.", operands: "[TIME]", operandsMax: 1,
+        flags: [
+            CommandFlag("key", value: "GLOB", "Only keys that match this pattern."),
+            CommandFlag("db", value: "N", "Only this database."),
+            CommandFlag("overwrite", "With --key: also restore keys that have been written since."),
+            CommandFlag("limit", value: "N", "List N keys of each category. Default: 5."),
+            CommandFlag("force", "Continue despite a warning."),
+            CommandFlag("dry-run", "Only show what would be written."),
+        ] + SharedFlags.asking + SharedFlags.online + [SharedFlags.json, SharedFlags.quiet],
+        description:
+            "Alone, it shows how far back the log reaches, lists the flushes of the last hour, and previews the "
+            + "undo of the last one. With TIME, it shows which keys differ from what they were just before then, asks, and "
+            + "writes them back into the running cluster. TIME is flush, flush:2 for the one before, 10m (ago), 02:14Z, or a "
+            + "time from a2 inspect history. See a2 help undo.",
+        examples: [
+            ("a2 undo", "list what can be undone"), ("a2 undo flush", "undo the last FLUSHALL or FLUSHDB"),
+            ("a2 undo 10m --key 'price:*' --overwrite", "give some keys the values of ten minutes ago"),
+        ],
+        manual: ManualNotes(
+            exitStatuses: [(ExitStatus.negative, "The undo was refused, or is incomplete.")],
+            environment: [SharedFlags.passwordVariable], seeAlso: ["a2-undo(7)", "a2-guide-undo(7)"]))
+
     private static let output = CommandFlag(
         "output", letter: "o", value: "FILE",
         "Output file, or - for standard output. The file appears only when it is complete.")
@@ -44,7 +67,7 @@ extension Subcommand {
                 "format", words: ["bin", "json", "ndjson", "resp"], "Output format. Default: chosen by the file name."),
             CommandFlag(
                 "data-dir", value: "DIR", "Read the snapshot and log in this data directory instead of a running node."),
-        ] + spread + SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials,
+        ] + spread + SharedFlags.online,
         description:
             "A running node sends one partition at a time and keeps serving clients. A data directory is read "
             + "as it would be at startup, and is not modified.",
@@ -103,7 +126,6 @@ extension Subcommand {
             + "are sent to a running node as client writes. With --until, the source is the data directory DIR "
             + "of a running or stopped node, by default those of the --into cluster; see a2-undo(7).",
         examples: [
-            ("a2 snapshot restore --until flush --into localhost --dry-run", "preview the undo of a FLUSHALL"),
             ("a2 snapshot restore today.a2s --data-dir /var/lib/a2", "restore a node"),
             (
                 "a2 snapshot restore today.a2s --into localhost --as-new-writes --keep-existing",
@@ -166,7 +188,9 @@ extension Subcommand {
                     + "The cluster rejects other writes until the switch."),
             CommandFlag("force", "With --follow: replace the keys that the cluster has."),
             CommandFlag("skip-unsupported", "Exit with status 0 even if keys had to be skipped."),
-            CommandFlag("cluster", value: "NAME", "Cluster name to record in the snapshot. Default: a2."),
+            CommandFlag(
+                "cluster-name", value: "NAME", formerly: "cluster",
+                "Cluster name to record in the snapshot. Default: a2."),
         ] + into + SharedFlags.credentials,
         description:
             "Reads an RDB file (- for standard input), or a running server (HOST:PORT or a URI) with SCAN and "

@@ -1,9 +1,11 @@
-/// The entry point of `a2 snapshot`.
+/// The entry point of `a2 snapshot` and `a2 undo`.
 import A2DataTools
 import A2Options
 import A2ToolSupport
 
 public enum SnapshotMain {
+    public static func undo(_ arguments: ParsedArguments) -> Int32 { Tool.run(arguments, UndoVerb.undo) }
+
     public static func run(_ arguments: ParsedArguments) -> Int32 {
         Tool.run(arguments) { tool in
             switch tool.verb {

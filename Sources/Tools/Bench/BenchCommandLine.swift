@@ -12,7 +12,7 @@ extension Subcommand {
         examples: [
             ("a2 bench -t set,get -n 1000000 -P 16 -q", "run the tests of redis-benchmark"),
             ("a2 bench --mix get=90,set=10 --rate 20000 --duration 30s", "measure latency at a fixed request rate"),
-            ("a2 bench converge --targets :7001,:7002", "measure the convergence of two nodes"),
+            ("a2 bench converge --node :7001,:7002", "measure the convergence of two nodes"),
             ("a2 bench linearizable --local 3x1", "check a strong keyspace while nodes fail"),
             ("a2 bench chaos", "check all guarantees on a local cluster under mixed faults"),
             ("a2 bench versus :7001 :7002", "compare the speed of two servers"),
@@ -96,7 +96,7 @@ extension Subcommand {
             ),
             ("a2 bench run -r 100000 -P 16 SETRANGE {key} {rand 100} {value}", "benchmark a custom command"),
             (
-                "a2 bench run --rate 5000 --fail-if 'p99>5ms' --json run.json",
+                "a2 bench run --rate 5000 --fail-if 'p99>5ms' -o run.json",
                 "exit with status 1 if latency is too high, as in CI"
             ),
         ])
@@ -120,20 +120,19 @@ extension Subcommand {
             + "process's clock.",
         examples: [
             (
-                "a2 bench converge --targets localhost:6379,localhost:6380 --duration 10s",
+                "a2 bench converge --node localhost:6379,localhost:6380 --duration 10s",
                 "test two nodes for ten seconds"
             ),
             (
-                "a2 bench converge --targets :7001,:7002 --partition 1/2@3s..6s",
+                "a2 bench converge --node :7001,:7002 --partition 1/2@3s..6s",
                 "partition the network for three seconds"
             ),
         ])
 
     private static let benchLinearizable = Subcommand(
         "linearizable", "Check that a strong keyspace behaves like one server while nodes fail.",
-        flags: benchConnection.filter { $0.name != "resp3" } + benchNodes.prefix(1) + benchLinearizableFlags + [
-            benchJSON
-        ],
+        flags: benchConnection.filter { $0.name != "resp3" } + benchNodes.prefix(1) + benchLinearizableFlags
+            + benchReport,
         description: "Clients on all nodes use a register with versions, a counter, a queue with BLPOP, a lock, and "
             + "accounts with transfers by MULTI and by a script. The benchmark records each call with its start, end "
             + "and reply, and then searches for one order of each object's calls that explains all replies. A call "
@@ -141,13 +140,13 @@ extension Subcommand {
             + "temporary keyspace, unless --key-prefix is given.",
         examples: [
             ("a2 bench linearizable --local 3x3", "start three regions of three nodes, and inject every fault"),
-            ("a2 bench linearizable --targets :7001,:7002,:7003 --faults handover", "check a running cluster"),
+            ("a2 bench linearizable --node :7001,:7002,:7003 --faults handover", "check a running cluster"),
             ("a2 bench linearizable --local 3x1 --key-prefix crdt:", "see the check fail on CRDT keys"),
         ])
 
     private static let benchChaos = Subcommand(
         "chaos", "Check the guarantees of a2 on a local cluster under mixed faults.",
-        flags: benchChaosFlags + [benchJSON],
+        flags: benchChaosFlags + benchReport,
         description: "Starts a temporary cluster with spread data, a strong keyspace, quotas, TLS, users and --fsync "
             + "always. Every second node has a tier. "
             + "Clients on all nodes use every data type, while one or two faults at a time occur and nodes "
@@ -167,7 +166,7 @@ extension Subcommand {
         operandsMax: .max,
         flags: benchConnection.filter { !["host", "port", "socket", "uri"].contains($0.name) } + benchLoadFlags
             + benchRoundFlags
-            + benchKeyFlags + benchMixFlags + [benchThreshold, benchJSON],
+            + benchKeyFlags + benchMixFlags + [benchThreshold] + benchReport,
         description:
             "A and B are host:port addresses or URIs. After a warm-up round they get the same load in "
             + "alternating rounds, so that background activity affects both equally. Noise is reported as the "
@@ -184,8 +183,8 @@ extension Subcommand {
 
     private static let benchCompare = Subcommand(
         "compare", "Compare two reports.", operands: "FILE FILE", operandsMin: 2, operandsMax: 2,
-        flags: [benchThreshold, benchJSON, benchFailIf],
-        description: "Compares two reports written by --json. A difference is significant if it exceeds both the "
+        flags: [benchThreshold, benchFailIf] + benchReport,
+        description: "Compares two reports written by --output. A difference is significant if it exceeds both the "
             + "threshold and twice the standard error. The error is estimated from repeated runs (--runs), or "
             + "otherwise from the intervals of one run. --fail-if also accepts relative bounds, such as "
             + "'p99>+10%'.",
@@ -206,7 +205,7 @@ extension Subcommand {
 
 private let benchConnection: [CommandFlag] =
     SharedFlags.connection + [
-        CommandFlag("dbnum", value: "N", section: "Connection", "Database to select. Default: 0."),
+        CommandFlag("db", value: "N", aliases: ["dbnum"], section: "Connection", "Database to select. Default: 0."),
         CommandFlag("resp3", letter: "3", section: "Connection", "Use RESP3."),
     ]
 
@@ -217,10 +216,10 @@ private let benchGRPC = CommandFlag(
 
 private let benchNodes: [CommandFlag] = [
     CommandFlag(
-        "targets", value: "NODE,...", isRepeatable: true, aliases: ["node"], section: "Connection",
+        "node", value: "NODE,...", isRepeatable: true, formerly: "targets", section: "Connection",
         "Several nodes, each as host:port or redis:// URI."),
     CommandFlag(
-        "spread", words: ["pinned", "round-robin"], section: "Connection",
+        "balance", words: ["pinned", "round-robin"], formerly: "spread", section: "Connection",
         "Keep each client on one node, or move it to the next node after each batch. Default: pinned."),
     CommandFlag(
         "connections-per-node", value: "N", section: "Connection", "Connections to each node, instead of --clients."),
@@ -312,7 +311,7 @@ private let benchConvergeFlags: [CommandFlag] = [
         "Interval at which nodes are polled. Default: 200us."),
     CommandFlag(
         "drain-timeout", value: "TIME", section: "Measuring", "Time limit for the nodes to converge. Default: 60s."),
-    CommandFlag("keep", section: "Measuring", "Do not delete the test keys afterwards."),
+    CommandFlag("keep-keys", formerly: "keep", section: "Measuring", "Do not delete the test keys afterwards."),
 ]
 
 private let benchLinearizableFlags: [CommandFlag] = [
@@ -334,7 +333,7 @@ private let benchLinearizableFlags: [CommandFlag] = [
     CommandFlag(
         "drain-timeout", value: "TIME", section: "Measuring",
         "Time limit for the cluster to recover after a fault. Default: 60s."),
-    CommandFlag("keep", section: "Measuring", "Do not delete the test keys afterwards."),
+    CommandFlag("keep-keys", formerly: "keep", section: "Measuring", "Do not delete the test keys afterwards."),
 ]
 
 private let benchChaosFlags: [CommandFlag] = [
@@ -379,20 +378,23 @@ private let benchStyleFlags: [CommandFlag] = [
 private let benchThreshold = CommandFlag(
     "threshold", value: "SHARE", section: "Output", "Ignore smaller differences; given as 0.05 or 5%. Default: 2%.")
 
-private let benchJSON = CommandFlag(
-    "json", value: "FILE", section: "Output", "Write a full report as JSON; - is standard output.")
+private let benchReport = [
+    SharedFlags.json,
+    CommandFlag("output", letter: "o", value: "FILE", section: "Output", "Write the full report as JSON to this file."),
+]
 
 private let benchFailIf = CommandFlag(
     "fail-if", value: "CONDITION", isRepeatable: true, section: "Output",
     "Exit with status 1 if the condition is true, such as 'p99>5ms'. The metrics are rps, avg, min, "
         + "p50 and other percentiles, max, errors, error-rate, misses, client-cpu and server-cpu.")
 
-private let benchReportFlags: [CommandFlag] = [
-    benchJSON, benchFailIf,
-    CommandFlag(
-        "max-error-rate", value: "SHARE", section: "Output",
-        "Exit with status 1 above this share of failed requests; given as 0.01 or 1%. Default: 0."),
-    CommandFlag(
-        "interval", value: "TIME", section: "Output",
-        "Sampling interval of the time series and the progress line. Default: 1s."),
-]
+private let benchReportFlags: [CommandFlag] =
+    benchReport + [
+        benchFailIf,
+        CommandFlag(
+            "max-error-rate", value: "SHARE", section: "Output",
+            "Exit with status 1 above this share of failed requests; given as 0.01 or 1%. Default: 0."),
+        CommandFlag(
+            "interval", value: "TIME", section: "Output",
+            "Sampling interval of the time series and the progress line. Default: 1s."),
+    ]

@@ -2,6 +2,7 @@
 import A2LoadGenerator
 import A2OS
 import A2Options
+import A2ToolSupport
 
 public enum BenchMain {
     public static func run(_ arguments: ParsedArguments) -> Int32 {
@@ -18,12 +19,17 @@ public enum BenchMain {
                 values.append((flag.name, value))
             }
         }
-        do {
+        do throws(ToolFailure) {
+            // Without this check, the file of an old command line would be taken for the command to measure.
+            let namesFile = verb != .compare && arguments.operands.contains { $0 == "-" || $0.hasSuffix(".json") }
+            if arguments.has("json"), namesFile || arguments.has("output") {
+                throw BenchOptions.usage("--json prints the report; --json FILE is now --output FILE")
+            }
             return run(
                 try BenchOptions(verb, values, operands: arguments.operands, environment: Environment.all))
         } catch {
             Terminal.printError("a2 bench: \(error.description)\nTry 'a2 help bench \(verb.rawValue)'.\n")
-            return error.exitStatus
+            return error.status
         }
     }
 
@@ -33,11 +39,11 @@ public enum BenchMain {
             return try dispatch(options)
         } catch {
             Terminal.printError("a2 bench: \(error.description)\n")
-            return error.exitStatus
+            return error.status
         }
     }
 
-    private static func dispatch(_ options: BenchOptions) throws(BenchFailure) -> Int32 {
+    private static func dispatch(_ options: BenchOptions) throws(ToolFailure) -> Int32 {
         // Comparing only reads two files, so it needs no signal handling.
         if options.verb == .compare { return try CompareVerb(options: options).run() }
         if let notice = Version.slowBuildNotice { Terminal.printError("a2 bench: warning: this build is \(notice)\n") }

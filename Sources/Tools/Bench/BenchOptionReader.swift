@@ -4,6 +4,7 @@ import A2LoadGenerator
 import A2OS
 import A2Options
 import A2RESPClient
+import A2ToolSupport
 
 struct BenchOptionReader {
     init(environment: [String: String]) {
@@ -25,11 +26,11 @@ struct BenchOptionReader {
     private var list: [String] = []
     private var grpcPorts: [UInt16] = []
 
-    private func bad(_ name: String, _ value: String, _ wanted: String) -> BenchFailure {
+    private func bad(_ name: String, _ value: String, _ wanted: String) -> ToolFailure {
         BenchOptions.usage("--\(name): '\(value)' is not \(wanted)")
     }
 
-    mutating func read(_ name: String, _ value: String, into options: inout BenchOptions) throws(BenchFailure) {
+    mutating func read(_ name: String, _ value: String, into options: inout BenchOptions) throws(ToolFailure) {
         if try readConnection(name, value) { return }
         if options.verb == .chaos, try readChaos(name, value, into: &options.chaos) { return }
         if try readLoad(name, value, into: &options) { return }
@@ -38,7 +39,7 @@ struct BenchOptionReader {
         preconditionFailure("a flag without a meaning: \(name)")
     }
 
-    private mutating func readConnection(_ name: String, _ value: String) throws(BenchFailure) -> Bool {
+    private mutating func readConnection(_ name: String, _ value: String) throws(ToolFailure) -> Bool {
         if ["host", "port", "socket"].contains(name) { namesServer = true }
         if ["user", "password", "password-file", "askpass"].contains(name) { namesLogin = true }
         switch name {
@@ -47,7 +48,7 @@ struct BenchOptionReader {
         case "socket": unixPath = value
         case "password": password = value
         case "user": user = value
-        case "dbnum": database = try integer(name, value, 0...Int(Int32.max))
+        case "db": database = try integer(name, value, 0...Int(Int32.max))
         case "resp3": usesRESP3 = true
         case "uri": uri = value
         case "password-file": password = try Self.password(inFile: value)
@@ -56,7 +57,7 @@ struct BenchOptionReader {
                 throw BenchOptions.usage("--askpass needs a terminal to read the password from")
             }
             password = answer
-        case "targets": list += value.split(separator: ",").map(String.init)
+        case "node": list += value.split(separator: ",").map(String.init)
         case "grpc":
             for port in value.split(separator: ",", omittingEmptySubsequences: false) {
                 grpcPorts.append(UInt16(try integer(name, String(port), 1...65535)))
@@ -68,7 +69,7 @@ struct BenchOptionReader {
     }
 
     /// The first line of a file.
-    private static func password(inFile path: String) throws(BenchFailure) -> String {
+    private static func password(inFile path: String) throws(ToolFailure) -> String {
         let text = String(decoding: try BenchFiles.read(path), as: UTF8.self)
         guard let line = text.split(separator: "\n").first else { throw BenchOptions.usage("\(path) has no password") }
         return String(line)
@@ -76,7 +77,7 @@ struct BenchOptionReader {
 
     private func readLoad(
         _ name: String, _ value: String, into options: inout BenchOptions
-    ) throws(BenchFailure) -> Bool {
+    ) throws(ToolFailure) -> Bool {
         switch name {
         case "clients": options.clients = try integer(name, value, 1...100_000)
         case "connections-per-node": options.connectionsPerNode = try integer(name, value, 1...100_000)
@@ -103,7 +104,7 @@ struct BenchOptionReader {
         case "arrival":
             guard let arrival = Arrival(rawValue: value) else { throw bad(name, value, "fixed or poisson") }
             options.arrival = arrival
-        case "spread":
+        case "balance":
             guard ["round-robin", "pinned"].contains(value) else { throw bad(name, value, "round-robin or pinned") }
             options.takesTurns = value == "round-robin"
         case "partition":
@@ -115,7 +116,7 @@ struct BenchOptionReader {
         case "faults": options.faults = try names(name, value)
         case "poll-step": options.pollStepSeconds = try seconds(name, value)
         case "drain-timeout": options.drainSeconds = try seconds(name, value)
-        case "keep": options.keepsKeys = true
+        case "keep-keys": options.keepsKeys = true
         case "speed":
             if value == "max" {
                 options.speed = 0
@@ -130,7 +131,7 @@ struct BenchOptionReader {
         return true
     }
 
-    private func readChaos(_ name: String, _ value: String, into options: inout ChaosOptions) throws(BenchFailure)
+    private func readChaos(_ name: String, _ value: String, into options: inout ChaosOptions) throws(ToolFailure)
         -> Bool
     {
         switch name {
@@ -147,7 +148,7 @@ struct BenchOptionReader {
 
     private func readShape(
         _ name: String, _ value: String, into options: inout BenchOptions
-    ) throws(BenchFailure) -> Bool {
+    ) throws(ToolFailure) -> Bool {
         switch name {
         case "value-size": options.valueSizes = try sizes(name, value)
         case "keyspace": options.keyCount = try integer(name, value, 1...999_999_999_999)
@@ -173,12 +174,13 @@ struct BenchOptionReader {
 
     private func readOutput(
         _ name: String, _ value: String, into options: inout BenchOptions
-    ) throws(BenchFailure) -> Bool {
+    ) throws(ToolFailure) -> Bool {
         switch name {
         case "quiet": options.output = .quiet
         case "csv": options.output = .csv
         case "precision": options.precision = try integer(name, value, 0...6)
-        case "json": options.jsonPath = value
+        case "json": options.jsonPath = "-"
+        case "output": options.jsonPath = value
         case "hdr":
             guard value.hasSuffix(".hlog") || value.hasSuffix(".hgrm") else {
                 throw bad(name, value, "a file named .hlog (intervals) or .hgrm (percentile table)")
@@ -213,21 +215,21 @@ struct BenchOptionReader {
 
     // MARK: Values
 
-    private func integer(_ name: String, _ value: String, _ range: ClosedRange<Int>) throws(BenchFailure) -> Int {
+    private func integer(_ name: String, _ value: String, _ range: ClosedRange<Int>) throws(ToolFailure) -> Int {
         guard let number = Int(value), range ~= number else {
             throw bad(name, value, "a number from \(range.lowerBound) to \(range.upperBound)")
         }
         return number
     }
 
-    private func seconds(_ name: String, _ value: String) throws(BenchFailure) -> Double {
+    private func seconds(_ name: String, _ value: String) throws(ToolFailure) -> Double {
         guard let seconds = Quantity.seconds(value), seconds < 1e7 else {
             throw bad(name, value, "a time, as in 10s, 250ms or 5m")
         }
         return seconds
     }
 
-    private func sizes(_ name: String, _ value: String) throws(BenchFailure) -> ClosedRange<Int> {
+    private func sizes(_ name: String, _ value: String) throws(ToolFailure) -> ClosedRange<Int> {
         let ends = value.split(separator: "-", omittingEmptySubsequences: false).map { Quantity.bytes(String($0)) }
         guard 1...2 ~= ends.count, let low = ends[0], let high = ends[ends.count - 1], low <= high else {
             throw bad(name, value, "a size or a range of sizes, as in 64 or 16-1kb")
@@ -235,7 +237,7 @@ struct BenchOptionReader {
         return low...high
     }
 
-    private func lifetimes(_ value: String) throws(BenchFailure) -> ClosedRange<Int> {
+    private func lifetimes(_ value: String) throws(ToolFailure) -> ClosedRange<Int> {
         let ends = value.split(separator: "-", omittingEmptySubsequences: false).map {
             Quantity.seconds(String($0)).flatMap { Int32(exactly: $0) }
         }
@@ -245,13 +247,13 @@ struct BenchOptionReader {
         return Int(low)...Int(high)
     }
 
-    private func weightedRequest(_ value: String) throws(BenchFailure) -> (CommandTemplate, Int) {
+    private func weightedRequest(_ value: String) throws(ToolFailure) -> (CommandTemplate, Int) {
         let digits = value.prefix(while: \.isNumber)
         let weight = digits.isEmpty ? 1 : try integer("command", String(digits), 1...1_000_000)
         return (try CommandTemplate(line: String(value.dropFirst(digits.count))), weight)
     }
 
-    private func tests(_ value: String) throws(BenchFailure) -> [String] {
+    private func tests(_ value: String) throws(ToolFailure) -> [String] {
         var names: [String] = []
         for word in value.split(separator: ",") {
             let found = CatalogTest.named(String(word))
@@ -262,10 +264,10 @@ struct BenchOptionReader {
     }
 
     private func names<Choice: CaseIterable & RawRepresentable<String>>(_ name: String, _ value: String)
-        throws(BenchFailure) -> [Choice]
+        throws(ToolFailure) -> [Choice]
     {
         if value == "none" { return [] }
-        return try value.split(separator: ",").map { word throws(BenchFailure) in
+        return try value.split(separator: ",").map { word throws(ToolFailure) in
             if let choice = Choice(rawValue: String(word)) { return choice }
             throw bad(name, String(word), "none or one of " + Choice.allCases.map(\.rawValue).joined(separator: ", "))
         }
@@ -273,7 +275,7 @@ struct BenchOptionReader {
 
     private var testNames: String { CatalogTest.all.map(\.name).joined(separator: ", ") }
 
-    private func mix(_ value: String) throws(BenchFailure) -> [(test: CatalogTest, weight: Int)] {
+    private func mix(_ value: String) throws(ToolFailure) -> [(test: CatalogTest, weight: Int)] {
         var mix: [(test: CatalogTest, weight: Int)] = []
         for part in value.split(separator: ",") {
             let sides = part.split(separator: "=", omittingEmptySubsequences: false)
@@ -288,14 +290,14 @@ struct BenchOptionReader {
 }
 
 extension BenchOptionReader {
-    /// The servers, from --targets, -u, -s, or -h and -p.
-    func targets() throws(BenchFailure) -> [LoadTarget] {
+    /// The servers, from --node, -u, -s, or -h and -p.
+    func targets() throws(ToolFailure) -> [LoadTarget] {
         var targets: [LoadTarget] = []
         if list.isEmpty {
             let hasDefault = !namesServer && (try? NamedNodes.load(environment))?.find(NamedNodes.defaultName) != nil
             targets = [uri == nil && !hasDefault ? own : try target(uri ?? NamedNodes.defaultName)]
         } else {
-            if uri != nil || unixPath != nil { throw BenchOptions.usage("--targets and -u or -s cannot be combined") }
+            if uri != nil || unixPath != nil { throw BenchOptions.usage("--node and -u or -s cannot be combined") }
             for entry in list { targets.append(try target(entry)) }
         }
         if grpcPorts.isEmpty { return targets }
@@ -315,7 +317,7 @@ extension BenchOptionReader {
     }
 
     /// "host:port" or a URI; user, password and database from their own flags where it has none.
-    func target(_ text: String) throws(BenchFailure) -> LoadTarget {
+    func target(_ text: String) throws(ToolFailure) -> LoadTarget {
         do {
             var endpoint = try Endpoint(node: text)
             if endpoint.password == nil || endpoint.name != nil && namesLogin {
@@ -325,7 +327,7 @@ extension BenchOptionReader {
             if endpoint.database == 0 { endpoint.database = database }
             return LoadTarget(endpoint, usesRESP3: usesRESP3)
         } catch {
-            throw BenchFailure(error)
+            throw ToolFailure.client(error)
         }
     }
 }

@@ -2,6 +2,7 @@
 import A2Base
 import A2LoadGenerator
 import A2OS
+import A2ToolSupport
 
 public struct BenchOptions: Sendable {
     public enum Verb: String, Sendable, CaseIterable {
@@ -69,7 +70,7 @@ public struct BenchOptions: Sendable {
 
     public init(
         _ verb: Verb, _ values: [(name: String, value: String)], operands: [String], environment: [String: String] = [:]
-    ) throws(BenchFailure) {
+    ) throws(ToolFailure) {
         self.verb = verb
         self.operands = operands
         given = values
@@ -87,7 +88,7 @@ public struct BenchOptions: Sendable {
         }
         targets = try reader.targets()
         if verb == .versus {
-            targets = try operands.prefix(2).map { text throws(BenchFailure) in try reader.target(text) }
+            targets = try operands.prefix(2).map { text throws(ToolFailure) in try reader.target(text) }
             self.operands = Array(operands.dropFirst(2))
             if self.operands.isEmpty, tests.isEmpty, mix.isEmpty, weightedRequests.isEmpty {
                 try reader.read("mix", "get=50,set=50", into: &self)
@@ -101,9 +102,9 @@ public struct BenchOptions: Sendable {
         if jsonPath == "-" || hdrPath == "-" { Terminal.printError(text) } else { Terminal.print(text) }
     }
 
-    static func usage(_ text: String) -> BenchFailure { BenchFailure(description: text, exitStatus: 2) }
+    static func usage(_ text: String) -> ToolFailure { ToolFailure(2, text) }
 
-    private mutating func check() throws(BenchFailure) {
+    private mutating func check() throws(ToolFailure) {
         if seed == 0 { seed = Entropy.seed | 1 }
         switch verb {
         case .run: break
@@ -130,7 +131,7 @@ public struct BenchOptions: Sendable {
         if verb == .chaos, localLayout?.nodeCount == 1 { throw Self.usage("chaos needs two nodes or more") }
         if !partitions.isEmpty, verb != .converge { throw Self.usage("--partition is for converge") }
         if verb == .converge, targets.count < 2 {
-            throw Self.usage("converge needs two nodes or more: --targets HOST:PORT,HOST:PORT")
+            throw Self.usage("converge needs two nodes or more: --node HOST:PORT,HOST:PORT")
         }
         if rates != nil, durationSeconds == nil, requests == nil, let total = rates?.totalSeconds, total.isFinite {
             durationSeconds = total
@@ -139,7 +140,7 @@ public struct BenchOptions: Sendable {
         if threads > clientCount { threads = clientCount }
     }
 
-    private func checkRun() throws(BenchFailure) {
+    private func checkRun() throws(ToolFailure) {
         if !operands.isEmpty, !tests.isEmpty || !mix.isEmpty {
             throw Self.usage("a command to send and -t or --mix cannot be combined")
         }
@@ -149,7 +150,7 @@ public struct BenchOptions: Sendable {
         }
         if routesBySlot {
             let others =
-                ["targets", "spread", "connections-per-node", "grpc", "socket", "idle"]
+                ["node", "balance", "connections-per-node", "grpc", "socket", "idle"]
                 + (keepsAlive ? [] : ["keepalive"])
             if let flag = given.first(where: { others.contains($0.name) }) {
                 throw Self.usage("--cluster finds the nodes and connects to each: leave --\(flag.name) out")
@@ -158,12 +159,12 @@ public struct BenchOptions: Sendable {
         if rates != nil, !keepsAlive { throw Self.usage("-k 0 is for the closed loop, without --rate or --ramp") }
     }
 
-    private func checkFaults() throws(BenchFailure) {
+    private func checkFaults() throws(ToolFailure) {
         if localLayout == nil, let fault = faults?.first(where: \.needsLocalCluster) {
             throw Self.usage("--faults \(fault) needs nodes that the benchmark starts itself: add --local 3x1")
         }
         if localLayout != nil,
-            given.contains(where: { ["targets", "uri", "host", "port", "socket"].contains($0.name) })
+            given.contains(where: { ["node", "uri", "host", "port", "socket"].contains($0.name) })
         {
             throw Self.usage("--local starts its own nodes, and cannot be combined with an address")
         }

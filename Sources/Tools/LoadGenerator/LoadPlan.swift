@@ -2,6 +2,7 @@
 import A2Base
 import A2OS
 import A2RESPClient
+import A2ToolSupport
 
 /// A server under load.
 public struct LoadTarget: Sendable {
@@ -134,19 +135,4 @@ public struct RecordedLoad: Sendable {
     public var speed = 1.0
 
     public init() {}
-}
-
-/// A fatal error, with its exit status.
-public struct BenchFailure: Error, Sendable, Equatable, CustomStringConvertible {
-    public let description: String
-    public let exitStatus: Int32
-
-    public init(description: String, exitStatus: Int32) {
-        self.description = description
-        self.exitStatus = exitStatus
-    }
-}
-
-extension BenchFailure {
-    public init(_ error: ClientError) { self.init(description: error.description, exitStatus: error.exitStatus) }
 }

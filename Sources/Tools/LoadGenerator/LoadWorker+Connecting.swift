@@ -4,6 +4,7 @@ import A2OS
 import A2RESP
 import A2RESPClient
 import A2TLS
+import A2ToolSupport
 
 extension LoadWorker {
     private static let greetingMilliseconds: Int64 = 10_000
@@ -21,7 +22,7 @@ extension LoadWorker {
                 try adopt(index)
                 greet(index)
             } catch {
-                board.fail(BenchFailure(description: error.description, exitStatus: 3))
+                board.fail(ToolFailure(3, error.description))
                 return false
             }
         }
@@ -30,9 +31,7 @@ extension LoadWorker {
             _ = turnWithoutSending(milliseconds: 10)
             if SystemClock.monotonicMilliseconds > deadline {
                 board.fail(
-                    BenchFailure(
-                        description: "the server does not answer: check its address, its TLS settings and its load",
-                        exitStatus: 3))
+                    ToolFailure(3, "the server does not answer: check its address, its TLS settings and its load"))
             }
         }
         return !board.isStopped
@@ -48,7 +47,7 @@ extension LoadWorker {
         let target = plan.targets[connections[index].node]
         do {
             connections[index].tls = try ClientSecurity.stream(over: connections[index].socket, to: target.endpoint)
-        } catch { return board.fail(BenchFailure(error)) }
+        } catch { return board.fail(ToolFailure.client(error)) }
         if target.grpcPort != nil {
             connections[index].tunnel = CallTunnel(connections[index].socket, connections[index].tls, to: target)
         }
@@ -72,7 +71,7 @@ extension LoadWorker {
                 text.hasPrefix($0)
             }
             let name = plan.targets[connections[index].node].name
-            board.fail(BenchFailure(description: "\(name): \(text)", exitStatus: isRefusal ? 4 : 1))
+            board.fail(ToolFailure(isRefusal ? 4 : 1, "\(name): \(text)"))
             return
         }
         if connections[index].prologueLeft == 0 { didOpen(index) }
@@ -88,7 +87,7 @@ extension LoadWorker {
     func unexpected(_ index: Int) {
         let name = plan.targets[connections[index].node].name
         let text = connections[index].scanner.isError ? errorText(index) : "a reply to nothing"
-        board.fail(BenchFailure(description: "\(name): \(text)", exitStatus: 1))
+        board.fail(ToolFailure(1, "\(name): \(text)"))
     }
 
     // MARK: Lost connections
@@ -97,7 +96,7 @@ extension LoadWorker {
     func lose(_ index: Int) {
         if startAt == 0, let failure = connections[index].tls?.failure {
             board.fail(
-                BenchFailure(description: "\(plan.targets[connections[index].node].name): \(failure)", exitStatus: 3))
+                ToolFailure(3, "\(plan.targets[connections[index].node].name): \(failure)"))
         }
         abandonPending(index, as: "CONNECTION")
         drop(index)

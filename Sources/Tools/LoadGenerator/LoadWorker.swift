@@ -8,6 +8,7 @@ import A2Base
 import A2OS
 import A2RESP
 import A2TLS
+import A2ToolSupport
 
 public final class LoadWorker {
     let plan: LoadPlan
@@ -198,8 +199,7 @@ public final class LoadWorker {
         if openCount > 0 { lastAliveAt = now }
         if now - lastAliveAt > LoadPlan.outageNanosecondsMax, !plan.outlastsOutages {
             board.fail(
-                BenchFailure(
-                    description: "the server closed all connections: see its log for the reason", exitStatus: 3))
+                ToolFailure(3, "the server closed all connections: see its log for the reason"))
             return true
         }
         return false
@@ -276,10 +276,10 @@ public final class LoadWorker {
                 return true
             case .malformed:
                 board.fail(
-                    BenchFailure(
-                        description:
-                            "\(plan.targets[connections[index].node].name) sent invalid RESP: check that the port serves the Redis protocol",
-                        exitStatus: 1))
+                    ToolFailure(
+                        1,
+                        "\(plan.targets[connections[index].node].name) sent invalid RESP: check that the port serves the Redis protocol"
+                    ))
                 return false
             }
         }

@@ -5,6 +5,7 @@
 import A2Base
 import A2OS
 import A2Options
+import A2ToolSupport
 import Synchronization
 
 /// The counters for one command on one node.
@@ -82,7 +83,7 @@ public final class RunBoard: Sendable {
         var open: [Int: (interval: LoadInterval, histogram: Histogram, arrived: Int)] = [:]
         public var errors: [String: Int64] = [:]
         public var workers: [WorkerReport] = []
-        var failure: BenchFailure?
+        var failure: ToolFailure?
         public var lastReplyNanoseconds: Int64 = 0
         public var measuredFromNanoseconds = Int64.max
     }
@@ -134,12 +135,12 @@ public final class RunBoard: Sendable {
     }
 
     /// Only the first failure is reported.
-    public func fail(_ failure: BenchFailure) {
+    public func fail(_ failure: ToolFailure) {
         state.withLock { if $0.failure == nil { $0.failure = failure } }
         stopNow()
     }
 
-    public var failure: BenchFailure? { state.withLock { $0.failure } }
+    public var failure: ToolFailure? { state.withLock { $0.failure } }
 
     public func snapshot() -> State { state.withLock { $0 } }
 

@@ -6,15 +6,18 @@ import A2Options
 
 extension Subcommand {
     public static let all: [Subcommand] = [
-        demo, serve, cluster, console, top, bench, backup, snapshot, migrate, inspect, report, certificates, generate,
+        demo, serve, status, top, console, undo, cluster, bench, backup, snapshot, migrate, inspect, report,
+        certificates, generate,
         Subcommand(
             "completions", "Print completions for a shell.", operands: "bash|zsh|fish", operandsMin: 1, operandsMax: 1,
             operandWords: ["bash", "zsh", "fish"],
-            description: "Prints the completion script for the given shell.",
+            description:
+                "Prints the completion script for the given shell. The scripts get the names of nodes from a2 completions nodes.",
             examples: [("a2 completions bash > /usr/share/bash-completion/completions/a2", "install for bash")]),
         Subcommand("version", "Print the version.", examples: [("a2 version", "print the version")]),
         Subcommand(
-            "help", "Show help for a subcommand, or a guide.", operands: "[SUBCOMMAND [VERB] | GUIDE]", operandsMax: 2,
+            "help", "Show help for a subcommand, a guide or a finding.", operands: "[SUBCOMMAND [VERB] | GUIDE | CODE]",
+            operandsMax: 2,
             examples: [("a2 help serve", "list all options of serve"), ("a2 help guides", "list the guides")]),
         Subcommand(
             "man", "Print a generated manual page.", operands: "PAGE", operandsMin: 1, operandsMax: 1, isHidden: true),
@@ -47,6 +50,10 @@ extension ParsedArguments {
 
     private static func unknown(_ name: String) -> UsageError {
         let isFlag = name.hasPrefix("-")
+        if name.hasPrefix("--"), let row = OptionTable.row(named: String(name.dropFirst(2).prefix { $0 != "=" })) {
+            return UsageError(
+                "--\(row.name) is an option of the server; did you mean 'a2 serve \(name)'?\nTry 'a2 help serve'.")
+        }
         // A verb without its subcommand.
         if let owner = Subcommand.visible.first(where: { $0.visibleVerbs.contains { $0.name == name } }) {
             return UsageError(

@@ -1,5 +1,6 @@
 /// Reaches all members of a cluster through one connection, so a tool needs the address of only one node.
 import A2Base
+import A2Health
 import A2OS
 import A2Options
 import A2RESP
@@ -26,11 +27,7 @@ public struct ClusterSession {
             throw ToolFailure.refused("\(connection.endpoint) is not an a2 node")
         }
         var members = [Member(id: id, name: info["a2_name"] ?? "")]
-        for peer in try connection.ask("A2.PEERS").elements ?? []
-        where ["member", "joining"].contains(peer["membership"]?.text) {
-            guard let id = peer["id"]?.integer, !members.contains(where: { $0.id == id }) else { continue }
-            members.append(Member(id: id, name: peer["name"]?.text ?? ""))
-        }
+        members += try connection.askPeers().map { Member(id: Int64($0.id), name: $0.name) }
         self.members = members
     }
 
@@ -40,8 +37,7 @@ public struct ClusterSession {
     }
 
     private func isLinked(_ member: Member) throws -> Bool {
-        let peers = try connection.ask("A2.PEERS").elements ?? []
-        return peers.contains { $0["id"]?.integer == member.id && $0["outgoing"]?.text == "up" }
+        try connection.askPeers().contains { $0.id == member.id && $0.outgoing == .up }
     }
 
     /// Runs a relayable command. Nil if the member cannot be reached; its own error reply is thrown.

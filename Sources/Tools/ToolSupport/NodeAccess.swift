@@ -48,7 +48,7 @@ public enum NodeAccess {
     }
 
     public static func namesNode(_ arguments: ParsedArguments) -> Bool {
-        ["node", "host", "port"].contains(where: arguments.has)
+        ["node", "host", "port", "uri", "socket"].contains(where: arguments.has)
     }
 
     public static func onlyNode(_ arguments: ParsedArguments) throws -> String {
@@ -64,13 +64,13 @@ public enum NodeAccess {
         return arguments.operands
     }
 
-    /// The nodes named by --node or by -h and -p, or else the default connection, or else the node on this machine.
+    /// The nodes named by --node, -u, -s or -h and -p, or else the default connection, or else the node on this machine.
     public static func nodes(_ arguments: ParsedArguments) throws -> [String] {
-        let given = arguments.list("node")
+        let given = arguments.list("node") + arguments.values("uri") + arguments.values("socket").map { "unix://" + $0 }
         if arguments.has("host") || arguments.has("port") {
             guard given.isEmpty else { throw arguments.usage("give a node with --node or with -h and -p, not both") }
-            let port = try arguments.integer("port", in: 1...65535).map { UInt16($0) } ?? Endpoint.portDefault
-            return [Endpoint(host: arguments.value("host") ?? "127.0.0.1", port: port).description]
+            let port = try arguments.integer("port", in: 1...65535).map { UInt16($0) }
+            return [try NamedNodes.load().endpoint(host: arguments.value("host"), port: port).label]
         }
         if !given.isEmpty { return given }
         let hasDefault = try NamedNodes.load().find(NamedNodes.defaultName) != nil
@@ -98,6 +98,11 @@ extension Connection {
 
     public func info(_ section: String = "everything") throws -> InfoText {
         InfoText(try ask("INFO", section).text ?? "")
+    }
+
+    /// The other members, each once. Unlike `peers`, it throws if the node refuses to list them.
+    public func askPeers() throws -> [PeerReading] {
+        PeerReading.current(among: PeerReading.all(in: try ask(PeerReading.command))).filter(\.isPresent)
     }
 
     public func setting(_ name: String) throws -> String? { try ask("CONFIG", "GET", name)[name]?.text }

@@ -38,7 +38,7 @@ import Testing
         }
         #expect(left < 350, "nothing was evicted")
         let text = scenario.report(0).evictionWarning
-        #expect(text.contains("maxmemory is 390.62K here") && text.hasSuffix("(node2)"), "\(text)")
+        #expect(text.contains("maxmemory is 390.6 KB here") && text.hasSuffix("(node2)"), "\(text)")
         #expect(warnings(scenario, 0) == [text])
         #expect(scenario.report(1).evictionWarning.isEmpty && warnings(scenario, 1).isEmpty)
         limit(scenario, 1)

@@ -2,6 +2,7 @@
 import A2Backlog
 import A2Base
 import A2Commands
+import A2Health
 import A2NodeState
 import A2RESP
 import A2Replication
@@ -220,7 +221,7 @@ import Testing
         for index in 0..<4 {
             let peers = scenario.report(index).peers.filter { $0.membership != "left" }
             #expect(peers.count == 3)
-            #expect(peers.allSatisfy { $0.outgoing == "up" && $0.incoming == "up" && $0.membership == "member" })
+            #expect(peers.allSatisfy { $0.outgoing == .up && $0.incoming == .up && $0.membership == "member" })
         }
         #expect(scenario.rest() == [])
         #expect(scenario.shown("{a}x") == ["'1'"])

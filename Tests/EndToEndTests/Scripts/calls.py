@@ -11,7 +11,7 @@ Code = grpc.StatusCode
 
 def generate():
     """Clients from the earlier systems' definitions, and one from a2's own for Execute."""
-    assert a2("generate proto --out own").returncode == 0
+    assert a2("generate proto --output own").returncode == 0
     for folder, files in (EARLIER, glob.glob(EARLIER + "/*.proto")), ("own", ["own/a2.proto"]):
         assert protoc.main(["protoc", "-I" + folder, "--python_out=.", "--grpc_python_out=.", *files]) == 0
     sys.path.insert(0, os.getcwd())

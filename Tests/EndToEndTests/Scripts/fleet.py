@@ -244,7 +244,7 @@ def settings_and_audit():
     until(lambda: a2(f"cluster status --node :{first.port}").stdout.count(" 1 of 1 ") == 2 and first.call("SET k v") == b"OK")
     config("unset timeout")
     assert timeout(first) == b"500"
-    shown = tool(f"console -p {first.port} :audit --all --json")
+    shown = tool(f"console -p {first.port} :events --audit --all --json")
     entries = {(each["node"], each["user"], each["command"], each["outcome"]) for each in json.loads(shown)["rows"]}
     assert entries >= {
         ("node-1", "default", "ACL SETUSER shop on (redacted) (redacted) ~* +@all -config", "accepted"),

@@ -588,7 +588,7 @@ def holdings(node):
 def resizing():
     cluster = SpreadCluster(3, "--copies 2")
     targets = ",".join(f"127.0.0.1:{node.port}" for node in cluster.nodes[:2])
-    bench = cleanup.enter_context(subprocess.Popen([BINARY, *f"bench converge --targets {targets} --duration 120s --rate 100 -c 4 --drain-timeout 60s".split()], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))
+    bench = cleanup.enter_context(subprocess.Popen([BINARY, *f"bench converge --node {targets} --duration 120s --rate 100 -c 4 --drain-timeout 60s".split()], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))
     cleanup.callback(bench.kill)
     workers = [counting(node, f"c{node.number}:") for node in cluster.nodes[:2]]
     waiter = Client(cluster.nodes[0].port)

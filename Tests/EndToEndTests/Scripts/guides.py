@@ -7,8 +7,8 @@ replacements = {}
 # The machine that has each address of the guides.
 HOSTS = {"10.0.1.5": "eu", "10.0.2.5": "us", "10.0.3.5": "ap", "10.0.4.5": "eu2"}
 # Replication is asynchronous, so these are repeated until their output matches.
-READS = re.compile(r"\b(cluster status|inspect (digest|node|history)|snapshot diff|GET|HGETALL|DBSIZE)\b")
-VARYING = r"\.\.\.|\d+\.\d+\.\d+\.\d+(?::\d+)?|\b\d+(?:\.\d+)? (?:ms|s|min|B|kB|MB|GB)\b"
+READS = re.compile(r"\b(a2 status|cluster status|inspect (digest|node|history)|snapshot diff|GET|HGETALL|DBSIZE)\b")
+VARYING = r"\.\.\.|\d+\.\d+\.\d+\.\d+(?::\d+)?|\b\d+(?:\.\d+)? (?:ms|s|min|B|KB|kB|MB|GB)\b"
 
 
 def start_old_redis(address):

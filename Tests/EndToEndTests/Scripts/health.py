@@ -49,6 +49,20 @@ def expect(node, code, evidence="", status=1):
     return time.monotonic() - began
 
 
+def paste(node, code):
+    """Runs the command that a2 status gives for a finding, in a shell, and returns its output."""
+    lines = a2(f"status -p {node.port}").stdout.split(f": {code} on ")[1].splitlines()
+    command = next(line for line in lines if line.startswith("    a2 "))
+    ended = subprocess.run(f'a2() {{ "{BINARY}" "$@"; }}; {command}', shell=True, capture_output=True, text=True, stdin=subprocess.DEVNULL)
+    assert ended.returncode in (0, 1) and not ended.stderr, ended
+    assert code in a2(f"help {code}").stdout
+    return ended.stdout
+
+
+def ends(node, code):
+    until(lambda: code not in [each["code"] for each in findings(node)])
+
+
 @contextlib.contextmanager
 def repeating(client, commands, pause_seconds=0.05):
     stop = threading.Event()
@@ -78,22 +92,23 @@ def slow_script():
     until(lambda: second.call("GET unrelated") == b"1")
     seconds = expect(second, "script-slow")
     assert info(second)["db0"].startswith("keys=2,") and first.call("WAIT 1 1") == 0
-    assert second.call("SCRIPT KILL") == b"OK" and first.call("WAIT 1 0") == 1
+    assert paste(first, "script-slow") == "OK\n" and first.call("WAIT 1 0") == 1
     until(lambda: second.call("GET held") == b"1")
     return seconds
 
 
 def busy_digest():
     first, second = start(2, "--repair-interval 3600")
-    line = f"inspect digest --node :{first.port} --node :{second.port}"
+    line = f"inspect digest --node :{first.port}"
     until(lambda: first.call("A2.KEYSPACE CREATE v PREFIX v:")[:2] == b"OK")
     assert first.call("SET {s}damaged good") == b"OK" and first.call("WAIT 1 0") == 1
     with repeating(Client(first.port), [("INCR", "{s}busy")], pause_seconds=0.001):
-        until(lambda: "apart from 1 key" in (ended := a2(line)).stderr and ended.returncode == 0)
-        until(lambda: "strong keyspaces were not compared" in a2(line).stdout)
-        until(lambda: json.loads(a2(line + " --json").stdout)["strong-keyspaces-omitted"])
+        until(lambda: "All 2 nodes agree" in (ended := a2(line)).stdout and ended.returncode == 0)
         second.call("A2.DEBUG CORRUPT {s}damaged")
-        until(lambda: "busy" not in (ended := a2(line)).stdout and "damaged" in ended.stdout and ended.returncode == 1)
+        until(lambda: re.search("diverged in 1 key.*damaged +diverged", (ended := a2(line)).stdout, re.S) and ended.returncode == 1)
+    second.kill()
+    ended = a2(line + " --json")
+    assert ended.returncode == 1 and json.loads(ended.stdout)["not_compared"] == ["node-2"], ended
 
 
 def dead_node():
@@ -105,7 +120,9 @@ def dead_node():
 def memory_full():
     first, second = start(flags="--maxmemory 2mb")
     until(lambda: second.call("RPUSH list", "x" * 50_000) not in range(1000))
-    return expect(first, "memory-full")
+    seconds = expect(first, "memory-full")
+    assert "list" in paste(first, "memory-full")
+    return seconds
 
 
 def full_cache():
@@ -122,7 +139,9 @@ def full_cache():
 def hot_key():
     first, second = start()
     with repeating(second.call, [("GET", "hot" if number < 76 else number) for number in range(100)]):
-        return expect(first, "hot-key", status=0)
+        seconds = expect(first, "hot-key", status=0)
+        assert "hot" in paste(first, "hot-key")
+    return seconds
 
 
 def big_key():
@@ -136,7 +155,9 @@ def failing_commands():
     first, second = start()
     second.call("HSET h f v"), second.call("ACL SETUSER shop on >pass ~* +@all")
     with repeating(second.user("shop"), [("INCR", "h")] * 22 + [("GET", "k")] * 3):
-        return expect(first, "commands-failing", "for INCR of user shop")
+        seconds = expect(first, "commands-failing", "for INCR of user shop")
+    assert "WRONGTYPE" in paste(first, "commands-failing")
+    return seconds
 
 
 def refusing_node():
@@ -180,7 +201,9 @@ def lag():
     for milliseconds in range(500, 6001, 500):
         assert second.call(f"A2.LINK 1 DELAY {milliseconds}") == b"OK"
         until(lambda: int(info(second, "a2")["a2_lag_max_ms"]) >= milliseconds)
-    return expect(first, "replication-lag")
+    seconds = expect(first, "replication-lag")
+    assert re.match(r"node-. is .* s behind node-.", paste(first, "replication-lag"))
+    return seconds
 
 
 def slow_commands():
@@ -189,18 +212,144 @@ def slow_commands():
     while not all(timeit.timeit(lambda: second.call("LCS a a LEN"), number=1) >= 0.15 for _ in range(3)):
         second.call("APPEND a", "ab" * 100)
     with repeating(second.call, [("LCS", "a", "a", "LEN")]):
-        return expect(first, "latency-high", "LCS")
+        seconds = expect(first, "latency-high", "LCS")
+        assert "LCS" in paste(first, "latency-high")
+    return seconds
 
 
 def differing_settings():
     first, second = start()
     second.call("CONFIG SET fsync always")
-    return expect(first, "settings-differ", "'always' on node-2", status=0)
+    seconds = expect(first, "settings-differ", "'always' on node-2", status=0)
+    assert "always" in paste(first, "settings-differ")
+    return seconds
+
+
+def paused_node():
+    first, second = start()
+    blocked, writer = Client(second.port), Client(second.port)
+    blocked.send("BLPOP", "nothing", 0)
+    until(lambda: info(second)["blocked_clients"] == "1")
+    second.call("CLIENT PAUSE 600000 WRITE"), writer.send("SET", "k", "v")
+    seconds = expect(first, "clients-waiting", "CLIENT PAUSE")
+    expect(first, "clients-waiting", "1 client without a reply")
+    assert paste(first, "clients-waiting") == "OK\n" and writer.read() == b"OK"
+    ends(first, "clients-waiting")
+    assert 'a2_client_wait_seconds_bucket{le="1.024"}' in (text := second.get("/metrics"))
+    assert float(re.search(r"a2_client_wait_seconds_sum (.*)", text)[1]) > 2.5
+    return seconds
+
+
+def slow_strong_writes():
+    first, *others = start(3)
+    until(lambda: first.call("A2.KEYSPACE CREATE s PREFIX s:") == b"OK")
+    await_health(first)
+    for number, other in enumerate(others, 2):
+        first.call(f"A2.LINK {number} DELAY 350"), other.call("A2.LINK 1 DELAY 350")
+    with repeating(Client(first.port), [("INCR", "s:n")]):
+        seconds = expect(first, "clients-waiting", "strong keyspace")
+        assert "behind" in paste(first, "clients-waiting")
+    return seconds
+
+
+def crowded_node():
+    """Beyond maxclients, only the commands of an administrator run."""
+    first, second = start(flags="--maxclients 40")
+    second.call("ACL SETUSER app on >pass ~* +@all -@admin")
+    leaked = [Client(second.port) for _ in range(36)]
+    assert all(client("CLIENT SETNAME leaky") == b"OK" for client in leaked)
+    seconds = expect(first, "connections-low")
+    assert second.call("CONFIG SET maxclients 30") == b"OK"
+    expect(first, "connections-refused")
+    assert "leaky" in paste(first, "connections-refused")
+    for lines in ["SET k v"], ["INFO", "GET k"], ["INFO", "MULTI"], ["AUTH app pass", "CONFIG SET maxclients 99", None]:
+        client = Client(second.port)
+        replies = [client(line) if line else client.read() for line in lines]
+        assert replies[-1] == "closed" and info(second)["maxclients"] == "30", (lines, replies)
+    assert a2(f"console -p {first.port} @node-2 CONFIG SET maxclients 100").returncode == 0
+    ends(first, "connections-refused")
+    return seconds
+
+
+def slow_subscriber():
+    first, second = start()
+    second.call("CONFIG SET client-output-buffer-limit", "pubsub 64kb 0 0")
+    for _ in range(3):
+        subscriber = Client(second.port)
+        subscriber("SUBSCRIBE news"), second.call("PUBLISH news", "x" * 200_000)
+    return expect(first, "clients-dropped", "client-output-buffer-limit")
+
+
+def unread_replies():
+    first, second = start()
+    second.call("SET k", "x" * 500_000)
+    reader = Client(second.port)
+    # One batch, because a node runs no further request of a client that has a megabyte of unread replies.
+    reader.wire.send_packed_command(reader.wire.pack_commands([("GET", "k")] * 200))
+    seconds = expect(first, "client-buffers-large", status=0)
+    assert " MB " in paste(first, "client-buffers-large")
+    return seconds
+
+
+def wrong_password():
+    first, second = start()
+    second.call("ACL SETUSER shop on >new ~* +@all")
+    with repeating(Client(second.port), [("AUTH", "shop", "old")], pause_seconds=0.5):
+        seconds = expect(first, "logins-failing", "of user shop")
+    assert "shop" in paste(first, "logins-failing")
+    assert a2(f"status :{first.port} --wait 20s").returncode == 0
+    return seconds
+
+
+def thrashing_cache():
+    first, second = start(flags="--maxmemory 3mb --maxmemory-policy allkeys-lru")
+    commands = [command for number in range(1500) for command in [("GET", number), ("SET", number, "x" * 20_000)]]
+    with repeating(Client(second.port), commands):
+        return expect(first, "cache-thrashing")
+
+
+def flush():
+    first, second = start()
+    second.call("MSET a 1 b 2"), second.call("FLUSHALL")
+    seconds = expect(first, "data-flushed", status=0)
+    assert "to be restored: 2" in paste(first, "data-flushed") and first.call("DBSIZE") == 0
+    assert "--yes" in a2(f"undo flush -p {first.port}").stderr and first.call("DBSIZE") == 0
+    assert a2(f"undo flush -p {first.port} --yes").returncode == 0 and second.call("MGET a b") == [b"1", b"2"]
+    return seconds
+
+
+def lost_directory():
+    first, second = start()
+    shutil.rmtree(second.directory)
+    seconds = expect(first, "directory-lost")
+    second.kill()
+    return max(seconds, expect(first, "node-unreachable", "it last reported directory-lost"))
+
+
+def flapping_link():
+    first, second = start()
+    began = time.monotonic()
+    for _ in range(3):
+        second.call("A2.LINK 1 BLOCK")
+        expect(second, "link-down")
+        assert paste(second, "link-down") == "OK\n"
+        until(lambda: info(first, "a2")["a2_peers_up"] == "1" and "node-2" in str(named(first.call("A2.HEALTH"))[b"nodes"][1:]))
+    expect(first, "link-flapping")
+    return time.monotonic() - began
+
+
+def clock_behind():
+    first, second, third = start(3)
+    third.call("A2.DEBUG CLOCK -5000")
+    seconds = expect(first, "clock-behind")
+    until(lambda: [each["nodes"] for each in findings(first) if "clock" in each["code"]] == [["node-3"]])
+    return seconds
 
 
 def incidents():
     for incident in (dead_node, memory_full, full_cache, hot_key, big_key, failing_commands, refusing_node, certificate,
-                     lost_quorum, lag, slow_commands, slow_script, differing_settings):
+                     lost_quorum, lag, slow_commands, slow_script, differing_settings, paused_node, slow_strong_writes,
+                     crowded_node, slow_subscriber, unread_replies, wrong_password, thrashing_cache, flush, lost_directory, flapping_link, clock_behind):
         seconds = incident()
         print(f"{incident.__name__}: {seconds:.1f} s", flush=True)
         assert seconds <= DETECTION_SECONDS_MAX
@@ -220,7 +369,7 @@ def healthy_load():
 
     def work(node):
         commands = [command for _, number in zip(range(25), numbers) for command in [
-            ("SET", number, "x" * 500, "EX", 300), ("GET", number // 2), ("HINCRBY", f"h{number % 500}", number % 7, 1), ("INCR", f"s:{number % 100}")]]
+            ("SET", number, "x" * 500, "EX", 300), ("GET", max(number - 100, 0)), ("HINCRBY", f"h{number % 500}", number % 7, 1), ("INCR", f"s:{number % 100}")]]
         node.call.wire.send_packed_command(node.call.wire.pack_commands(commands))
         return [reply for _ in commands if isinstance(reply := node.call.read(), str)]
 

@@ -39,7 +39,7 @@ def build_images():
     libraries = " ".join(path[1:] for path in swift_libraries())
     sh(f"""tar -cf base.tar -C {base_tree()} . && {f"tar -rhf base.tar -C / {libraries}" if libraries else "true"}
         {podman} import base.tar debian:12-slim
-        {BINARY} generate dockerfile --out image && strip -o image/a2 {BINARY}
+        {BINARY} generate dockerfile --output image && strip -o image/a2 {BINARY}
         {podman} build --pull-never --isolation chroot --layers=false {ulimits} -t localhost/a2:test image
         tar -ch -C $(dirname $(command -v catatonit)) catatonit |
             {podman} import --change 'ENTRYPOINT ["/catatonit", "-P"]' - localhost/pause:test

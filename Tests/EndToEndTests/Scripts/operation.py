@@ -232,14 +232,14 @@ def system_records():
     until(lambda: restored.call("QUOTAINCR stock 9 0") == 7)
     assert sorted(compare().stdout.splitlines()) == ['+ (keyspaces) "t"', '~ 0 "stock"'], compare()
     assert restored.call("ACL DELUSER ada") == 1 and '- (users) "ada' in compare().stdout
-    assert "record (users)" in a2(f"inspect digest --node :{node.port} --node :{restored.port}").stdout
+    assert "(users)" in a2(f"inspect digest --node :{node.port} --node :{restored.port}").stdout
 
 
 def package():
     os.symlink(PAGES, "man")
-    assert a2("generate debian --out tree").returncode == 0 and a2("generate debian --out tree").returncode == 1
+    assert a2("generate debian --output tree").returncode == 0 and a2("generate debian --output tree").returncode == 1
     assert {page.name.removesuffix(".gz") for page in pathlib.Path("tree/usr/share/man").glob("*/*")} == {page.name for page in PAGES.glob("*.[1-8]")}
-    assert "missing/a2-undo.7" in a2("generate debian --out other --man-dir missing").stderr
+    assert "missing/a2-undo.7" in a2("generate debian --output other --man-dir missing").stderr
     for line in "dpkg-deb --root-owner-group -Znone -b tree a2.deb", "dpkg-deb -x a2.deb root", "root/usr/bin/a2 serve --check-config --config root/etc/a2/a2.toml":
         subprocess.run(line.split(), check=True, stdout=subprocess.DEVNULL)
     known = a2("help serve").stdout

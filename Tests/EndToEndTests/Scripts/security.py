@@ -105,7 +105,7 @@ def tools():
     for flag in "--sni", "--cacert":
         empty = subprocess.run([BINARY, "console", "--tls", flag, "", "-p", str(port), "PING"], capture_output=True, text=True)
         assert empty.returncode == 2 and flag + " is empty" in empty.stderr, empty
-    for line in f"bench {trust} -p {port} -n 200 -c 3 -t set", f"inspect digest {trust} --node 127.0.0.1:{port}", f"console {trust} -p {port} :nodes":
+    for line in f"bench {trust} -p {port} -n 200 -c 3 -t set", f"inspect digest {trust} --node 127.0.0.1:{port}", f"console {trust} -p {port} :status":
         result = a2(line)
         assert result.returncode == 0, result
 

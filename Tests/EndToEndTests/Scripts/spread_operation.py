@@ -100,7 +100,7 @@ def tools():
     for number in range(1000):
         call(*[("SET", f"key:{number}", number), ("HSET", f"key:{number}", "f", number)][number % 2])
     assert "every partition has 2 copies" in tool(f"console -p {nodes[0].port} :placement")
-    eventually(lambda: "equal: the copies" in tool(f"console -p {nodes[0].port} :digest", None), "the copies agree")
+    eventually(lambda: "nodes agree." in tool(f"console -p {nodes[0].port} :digest", None), "the copies agree")
     assert "1000 keys" in tool(f"console -p {nodes[0].port} :memory").replace(",", "").replace("1.0k", "1000")
     tool("inspect digest " + " ".join(f"--node :{node.port}" for node in nodes))
     tool(f"cluster status --node {first}")

@@ -33,7 +33,7 @@ def tokens():
     assert b"A2.REDEEM" in kept and b"was redeemed" in kept
     for text in secret, open(eu.files + "/peer-secret").read().strip(), "PRIVATE KEY":
         assert text.encode() not in kept, text
-    assert "NOAUTH" in eu(f"a2 console -p {eu.port} --insecure A2.INVITE n {fingerprint} 9 x", 4)
+    assert "NOAUTH" in eu(f"a2 console --node :{eu.port} --insecure A2.INVITE n {fingerprint} 9 x", 4)
     assert impostor.call(f"A2.INVITE n {hashlib.sha256(b's').hexdigest()} 1 payload") == b"OK"
     assert "A2.REDEEM (node us, invited by default)" in eu("a2 console A2.AUDIT")
     assert impostor.call("ACL SETUSER inviter on >p +a2.invite") == b"OK"
@@ -50,7 +50,7 @@ def expulsion():
     eu, us, ap = cluster("eu", "us", "ap")
     status = lambda: json.loads(eu.run("a2 cluster status --json")[1])
     eu("a2 console A2.LINK us BLOCK")
-    until(lambda: [(each["code"], each["next"]) for each in status()["findings"]] == [("link-down", "to end it: @eu A2.LINK us UP")])
+    until(lambda: [(each["code"], each["next"]) for each in status()["findings"]] == [("link-down", "to end it: a2 console -c '@eu A2.LINK us UP'")])
     eu("a2 console A2.LINK us UP")
     assert "is running" in eu("a2 cluster replace ap", 1) and "--yes" in eu("a2 cluster remove ap", 1)
     set_links("ap", "BLOCK"), eu("a2 console A2.LINK ap BLOCK")
@@ -81,7 +81,7 @@ def named_connections():
     assert "missing" in laptop("a2 console locked PING", 2) and "mismatch" in laptop("a2 inspect peers --node misnamed", 3)
     laptop("a2 snapshot save -o all.a2s && a2 snapshot restore all.a2s --into plain --as-new-writes && a2 snapshot diff default plain")
     for form in "plain", f":{plain.port}", f"-p {plain.port}", f"--node localhost:{plain.port}":
-        assert laptop(f"a2 console {form} GET k") == "v" and "'node-2'" in laptop(f"a2 inspect node {form}"), form
+        assert laptop(f"a2 console {form} GET k") == "v" and "node-2" in laptop(f"a2 inspect node {form}"), form
     for tool in "console", "inspect node", "bench run -n 1":
         assert "WRONGPASS" in laptop(f"a2 {tool} -a wrong" + " PING" * (tool == "console"), 4), tool
     laptop("a2 bench run -t ping -n 10 -c 1")
@@ -189,7 +189,7 @@ def demo_killed():
     for number in signal.SIGKILL, signal.SIGINT:
         process = subprocess.Popen([BINARY, "demo"], cwd=host.root, env={**host.environment, "TMPDIR": host.root},
                                    stdin=subprocess.PIPE, start_new_session=True)
-        until(lambda: len(list(pathlib.Path(host.root).glob("a2-demo-*/*/*/identity"))) == 3)
+        until(lambda: len(list(pathlib.Path(host.root).glob("a2-demo-*/*/identity"))) == 3)
         os.killpg(process.pid, number)
         process.stdin.close(), process.wait()
         until(lambda: os.listdir(host.root) == ["bin"] and not host.processes())

@@ -1,6 +1,7 @@
 /// INFO and ROLE on a node with peers: what dashboards of Redis and of a2 read.
 import A2Backlog
 import A2Base
+import A2Health
 import A2Options
 import A2RESP
 import Testing
@@ -39,7 +40,7 @@ struct InfoReplicationTests {
         #expect(lines.contains("repl_backlog_first_byte_offset:1"))
         #expect(lines.contains("repl_backlog_histlen:\(end)"))
         // One that is linked by an address in brackets.
-        harness.node.cluster.withLock { $0.peers[1].outgoing = "up" }
+        harness.node.cluster.withLock { $0.peers[1].outgoing = .up }
         expect(
             [
                 "connected_slaves:2",
@@ -108,8 +109,8 @@ struct InfoReplicationTests {
             ("up", "down", "down"), ("up", "up", "up"),
         ] {
             harness.node.cluster.withLock {
-                $0.peers[0].outgoing = outgoing
-                $0.peers[0].incoming = incoming
+                $0.peers[0].outgoing = LinkState(rawValue: outgoing) ?? .down
+                $0.peers[0].incoming = LinkState(rawValue: incoming) ?? .down
             }
             #expect(harness.text("INFO", "a2").contains("region=eu,state=\(state),"), "\(outgoing) \(incoming)")
         }

@@ -1,6 +1,7 @@
 /// A node's reports about its peers, and its requests to the peer thread.
 import A2Backlog
 import A2Base
+import A2Health
 import A2Options
 import A2RESP
 import Testing
@@ -17,8 +18,8 @@ func clusterReport() -> ClusterReport {
     near.clientAddress = "10.0.0.2:6380"
     near.membership = "member"
     near.health = "alive"
-    near.outgoing = "up"
-    near.incoming = "up"
+    near.outgoing = .up
+    near.incoming = .up
     near.lagMilliseconds = 12
     near.roundTripMilliseconds = 3
     near.silentMilliseconds = 1040

@@ -3,6 +3,7 @@ import A2Backlog
 import A2Base
 import A2Commands
 import A2Consensus
+import A2Health
 import A2NodeState
 import A2Strong
 import Testing
@@ -128,8 +129,8 @@ import Testing
         let member = Member()
         var peer = ClusterReport.Peer(replica: Replica(node: 2))
         peer.membership = "member"
-        peer.outgoing = "up"
-        peer.incoming = "up"
+        peer.outgoing = .up
+        peer.incoming = .up
         member.harness.node.cluster.withLock { $0.peers = [peer] }
         member.create("s", prefix: "s:")
         member.run(milliseconds: 11_000)

@@ -1,9 +1,9 @@
 /// The scheduler's deadlines and counters, against a model.
 import A2Base
-import A2NodeState
 import Synchronization
 import Testing
 
+@testable import A2NodeState
 @testable import A2Server
 
 @Suite struct SchedulerTests {
@@ -12,7 +12,8 @@ import Testing
         var random = SeededRandom(seed: seed)
         let table = ConnectionTable()
         let counters = LoopCounters()
-        let scheduler = Scheduler(counters)
+        let waits = WaitMeter(LoopStatistics(rowCount: 1), TickRate(nanosecondsPerTick: 1), HealthMonitor())
+        let scheduler = Scheduler(counters, waits: waits)
         let connections = (1...UInt64(40)).map {
             UnsafeMutablePointer(
                 allocating: ClientConnection(
@@ -26,7 +27,7 @@ import Testing
             let connection = connections[random.below(connections.count)]
             expected[connection.slot] = random.below(4) == 0 ? nil : now + Int64(random.below(60))
             if let until = expected[connection.slot] {
-                scheduler.suspend(connection, for: .admission, untilMilliseconds: until)
+                scheduler.suspend(connection, for: .admission(.pause), untilMilliseconds: until)
             } else {
                 scheduler.remove(connection)
             }

@@ -59,7 +59,11 @@ extension SimulatedCluster {
                 "plain: overwritten 1",
             ])
             func cure() -> String? {
-                cluster.ask(cluster[2], "A2.HEALTH").leaves.first { $0.hasPrefix("A2.KEYSPACE ADOPT") }
+                cluster.ask(cluster[2], "A2.HEALTH").leaves.lazy.compactMap { text in
+                    text.firstRange(of: ": a2 console A2.KEYSPACE ADOPT").map {
+                        String(text[$0.lowerBound...].dropFirst(13))
+                    }
+                }.first
             }
             cluster.expect(cure()?.contains(" DB 0 PREFIX ") == true, "the cure is \(cure() ?? "missing")")
             cluster.run("MULTI;SADD lists a;LPUSH list:a 1;EXEC", at: 2)

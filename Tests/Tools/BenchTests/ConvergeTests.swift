@@ -10,7 +10,7 @@ import Testing
         let directory = try TemporaryDirectory()
         let path = directory.file("report.json")
         let run = try ChildProcess.run(
-            try TestEnvironment.a2Binary(), ["bench", "converge", "--json", path] + words, seconds: 60)
+            try TestEnvironment.a2Binary(), ["bench", "converge", "-o", path] + words, seconds: 60)
         guard let data = FileManager.default.contents(atPath: path),
             let document = try JSONSerialization.jsonObject(with: data) as? [String: Any],
             let report = document["converge"] as? [String: Any]
@@ -25,7 +25,7 @@ import Testing
         let nodes = mesh.nodes
         let targets = nodes.map { "127.0.0.1:\($0.port)" }.joined(separator: ",")
         let run = try converge([
-            "--targets", targets, "--duration", "2s", "-c", "4", "-P", "32", "--rate", "2000", "--partition",
+            "--node", targets, "--duration", "2s", "-c", "4", "-P", "32", "--rate", "2000", "--partition",
             "1/2@300ms..800ms",
         ])
         #expect(run.exit == .exited(0), "\(run.output)")
@@ -48,7 +48,7 @@ import Testing
             try nodes.allSatisfy { try $0.connect().call("KEYS", "a2bench:*").elements?.isEmpty == true }
         }
         #expect(isEmpty)
-        let unknown = try converge(["--targets", targets, "--duration", "1s", "--partition", "1/9@0s..1s"])
+        let unknown = try converge(["--node", targets, "--duration", "1s", "--partition", "1/9@0s..1s"])
         #expect(unknown.exit == .exited(2) && unknown.output.contains("node 9"), "\(unknown.output)")
     }
 
@@ -59,7 +59,7 @@ import Testing
         let servers = try (0..<2).map { _ in try ScriptedServer { store.reply($0) } }
         defer { for server in servers { server.stop() } }
         let targets = servers.map { "127.0.0.1:\($0.port)" }.joined(separator: ",")
-        let run = try converge(["--targets", targets, "-n", "2000", "-c", "4", "--drain-timeout", "5s"])
+        let run = try converge(["--node", targets, "-n", "2000", "-c", "4", "--drain-timeout", "5s"])
         #expect(run.exit == .exited(1) && run.output.contains("20 increments lost"), "\(run.output)")
         let checks = try #require(run.report["correctness"] as? [[String: Any]])
         #expect(checks.map { $0["lost"] as? Int } == [20, 20] && checks.map { $0["duplicate"] as? Int } == [0, 0])
@@ -72,7 +72,7 @@ import Testing
         let servers = try stores.map { store in try ScriptedServer { store.reply($0) } }
         defer { for server in servers { server.stop() } }
         let targets = servers.map { "127.0.0.1:\($0.port)" }.joined(separator: ",")
-        let run = try converge(["--targets", targets, "-n", "500", "-c", "2", "--drain-timeout", "300ms"])
+        let run = try converge(["--node", targets, "-n", "500", "-c", "2", "--drain-timeout", "300ms"])
         #expect(run.exit == .exited(1) && run.output.contains("the nodes have not converged"), "\(run.output)")
         #expect(run.report["drain_seconds"] is NSNull)
     }

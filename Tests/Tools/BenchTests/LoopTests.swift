@@ -3,6 +3,7 @@ import A2Base
 import A2OS
 import A2RESPClient
 import A2TestSupport
+import A2ToolSupport
 import Foundation
 import Synchronization
 import Testing
@@ -156,20 +157,20 @@ import Testing
 
     @Test("A server that goes away is a failure, one that hangs up is errors")
     func losses() throws {
-        let failure = #expect(throws: BenchFailure.self) {
+        let failure = #expect(throws: ToolFailure.self) {
             try LoadRun.run(try plan(try ServerProcess.freePort()) { $0.requests = 1 }, interruption: nil)
         }
-        #expect(failure?.exitStatus == 3)
+        #expect(failure?.status == 3)
         let refused = try ScriptedServer { _ in "-WRONGPASS invalid username-password pair\r\n" }
         defer { refused.stop() }
-        let wrong = #expect(throws: BenchFailure.self) {
+        let wrong = #expect(throws: ToolFailure.self) {
             try LoadRun.run(
                 try plan(refused.port) {
                     $0.requests = 1
                     $0.targets[0].endpoint.password = "x"
                 }, interruption: nil)
         }
-        #expect(wrong?.exitStatus == 4)
+        #expect(wrong?.status == 4)
     }
 
     @Test("A ramp is reported step by step, and an interval ends with its step")

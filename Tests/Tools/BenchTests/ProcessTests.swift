@@ -25,7 +25,7 @@ import Testing
         let run = try bench(
             "-p", "\(redis.port)", "-t", "set,get", "-n", "3000", "-P", "4", "-r", "100", "-q", "--interval", "20ms",
             "--runs",
-            "2", "--json", path, "--hdr", directory.file("run.hlog"), "--fail-if", "errors>0")
+            "2", "-o", path, "--hdr", directory.file("run.hlog"), "--fail-if", "errors>0")
         #expect(run.exit == .exited(0), "\(run.output)")
         #expect(run.output.contains("SET: ") && run.output.contains(" requests per second, p50="))
         let report = try document(path)
@@ -54,12 +54,12 @@ import Testing
         #expect(same.exit == .exited(0) && same.output.contains("No regression."), "\(same.output)")
     }
 
-    @Test("With --json - standard output is one document, and the figures are on standard error")
+    @Test("With --json standard output is one document, and the figures are on standard error")
     func jsonToPipe() throws {
         let redis = try ServerProcess.start(.redis)
         let directory = try TemporaryDirectory()
         let path = directory.file("run.json")
-        let command = "'\(try TestEnvironment.a2Binary())' bench -p \(redis.port) -t set -n 100 --json - > '\(path)'"
+        let command = "'\(try TestEnvironment.a2Binary())' bench -p \(redis.port) -t set -n 100 --json > '\(path)'"
         let run = try ChildProcess.run("/bin/sh", ["-c", command])
         #expect(run.exit == .exited(0) && run.output.contains("SET"), "\(run)")
         #expect(try document(path)["verb"] as? String == "run")
@@ -104,7 +104,7 @@ import Testing
                 == .exited(0))
         #expect(try bench("-p", "\(try ServerProcess.freePort())", "-n", "10", "-q").exit == .exited(3))
         #expect(try bench("-n", "x").exit == .exited(2))
-        #expect(try bench("converge", "--targets", "a:1").exit == .exited(2))
+        #expect(try bench("converge", "--node", "a:1").exit == .exited(2))
         let csv = try bench("-p", port, "-a", "secret", "-n", "10", "--csv", "-t", "set", "-3", "--dbnum", "2")
         // The output includes stderr, where a debug build warns that it is slow.
         let rows = csv.output.split(separator: "\n").filter { !$0.hasPrefix("a2 bench: warning: ") }
@@ -119,7 +119,7 @@ import Testing
         let child = try ChildProcess(
             try TestEnvironment.a2Binary(),
             [
-                "bench", "-p", "\(redis.port)", "--duration", "1h", "-t", "set", "-q", "--json",
+                "bench", "-p", "\(redis.port)", "--duration", "1h", "-t", "set", "-q", "-o",
                 directory.file("run.json"),
             ],
             outputPath: directory.file("output"))
@@ -162,7 +162,7 @@ import Testing
         ]
         let one = ["-p", "\(nodes[0].port)"]
         func both(_ database: Int) -> [String] {
-            ["--targets", nodes.map { "redis://127.0.0.1:\($0.port)/\(database)" }.joined(separator: ",")]
+            ["--node", nodes.map { "redis://127.0.0.1:\($0.port)/\(database)" }.joined(separator: ",")]
         }
         let cases: [[String]] = [
             ["-s", path, "-n", "200", "-t", "set"], one + ["-n", "200", "-k", "0", "-t", "ping"],
@@ -171,7 +171,7 @@ import Testing
             one + ["--mix", "get=9,set=1", "--dist", "zipf:0.9", "-d", "1-64", "-n", "500", "--verify", "-P", "8"],
             one + ["--dist", "latest", "-n", "200", "-t", "set,get", "--key-prefix", "p:"],
             one + ["--dist", "hotspot:0.1:0.9", "-r", "50", "--seed", "7", "-n", "200", "-t", "mset"],
-            both(1) + ["--spread", "round-robin", "-c", "3", "-n", "400", "-t", "incr", "--warmup", "50ms"],
+            both(1) + ["--balance", "round-robin", "-c", "3", "-n", "400", "-t", "incr", "--warmup", "50ms"],
             both(2) + ["--connections-per-node", "2", "-n", "400", "-t", "incr", "--threads", "2"],
             one + ["-n", "100", "-r", "10", "EVAL", "return {ARGV[1],{1,2}}", "0", "{rand 5}"],
         ]

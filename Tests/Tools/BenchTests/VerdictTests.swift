@@ -2,6 +2,7 @@
 import A2Base
 import A2RESPClient
 import A2TestSupport
+import A2ToolSupport
 import Testing
 
 @testable import A2Bench
@@ -94,10 +95,10 @@ import Testing
     @Test("Files of others, of other versions and broken ones are refused")
     func files() {
         for text in [file([run(1, p99: 1)], version: 2), "{}", "{", file([])] {
-            let failure = #expect(throws: BenchFailure.self) { try BenchFile(text: text, path: "x.json") }
-            #expect(failure?.exitStatus == 5)
+            let failure = #expect(throws: ToolFailure.self) { try BenchFile(text: text, path: "x.json") }
+            #expect(failure?.status == 5)
         }
-        let failure = #expect(throws: BenchFailure.self) { try BenchFile(text: file([], version: 9), path: "x.json") }
+        let failure = #expect(throws: ToolFailure.self) { try BenchFile(text: file([], version: 9), path: "x.json") }
         #expect(failure?.description == "x.json has schema version 9; this a2 reads 1")
     }
 
@@ -117,27 +118,27 @@ import Testing
             ("rate", "0"), ("arrival", "sometimes"), ("value-size", "9-3"), ("keepalive", "2"), ("hdr", "file.txt"),
             ("percentiles", "50,101"), ("interval", "1ms"), ("fail-if", "p99"), ("fail-if", "p99>+5%"),
             ("partition", "1/2@5s..3s"), ("partition", "1/1@1s..2s"), ("partition", "1/2@1s..2s"), ("seed", "0"),
-            ("uri", "http://x"), ("targets", "a:0"), ("max-error-rate", "-1"), ("duration", "soon"),
+            ("uri", "http://x"), ("node", "a:0"), ("max-error-rate", "-1"), ("duration", "soon"),
         ])
     func refused(_ flag: (name: String, value: String)) {
-        let failure = #expect(throws: BenchFailure.self) { try options([(flag.name, flag.value)]) }
-        #expect(failure?.exitStatus == 2)
+        let failure = #expect(throws: ToolFailure.self) { try options([(flag.name, flag.value)]) }
+        #expect(failure?.status == 2)
     }
 
     @Test("Conflicting options, and verbs without their required arguments")
     func combinations() {
-        #expect(throws: BenchFailure.self) { try options([("tests", "set"), ("mix", "get=1")]) }
-        #expect(throws: BenchFailure.self) { try options([("tests", "set")], operands: ["PING"]) }
-        #expect(throws: BenchFailure.self) { try options([("rate", "10"), ("keepalive", "0")]) }
-        #expect(throws: BenchFailure.self) { try options([("targets", "a:1")], verb: .converge) }
-        #expect(throws: BenchFailure.self) { try options([], verb: .compare, operands: ["a"]) }
-        #expect(throws: BenchFailure.self) { try options([], verb: .replay) }
+        #expect(throws: ToolFailure.self) { try options([("tests", "set"), ("mix", "get=1")]) }
+        #expect(throws: ToolFailure.self) { try options([("tests", "set")], operands: ["PING"]) }
+        #expect(throws: ToolFailure.self) { try options([("rate", "10"), ("keepalive", "0")]) }
+        #expect(throws: ToolFailure.self) { try options([("node", "a:1")], verb: .converge) }
+        #expect(throws: ToolFailure.self) { try options([], verb: .compare, operands: ["a"]) }
+        #expect(throws: ToolFailure.self) { try options([], verb: .replay) }
     }
 
     @Test("Targets have ports, users and databases of their own")
     func targets() throws {
         let parsed = try options([
-            ("targets", "h1:7001,redis://bob:pw@h2:7002/3"), ("targets", "[::1]:7003"), ("password", "common"),
+            ("node", "h1:7001,redis://bob:pw@h2:7002/3"), ("node", "[::1]:7003"), ("password", "common"),
             ("connections-per-node", "4"),
         ])
         #expect(parsed.targets.map(\.name) == ["h1:7001", "h2:7002", "[::1]:7003"])

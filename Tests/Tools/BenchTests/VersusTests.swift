@@ -22,7 +22,7 @@ import Testing
     func rounds() throws {
         let servers = [try ServerProcess.start(.redis), try ServerProcess.start(.redis)]
         let line =
-            "\"$0\" bench versus :\(servers[0].port) :\(servers[1].port) -n 10 -c 1 --rounds 3 --json - INCR n 2>/dev/null"
+            "\"$0\" bench versus :\(servers[0].port) :\(servers[1].port) -n 10 -c 1 --rounds 3 --json INCR n 2>/dev/null"
         let output = try ChildProcess.run("/bin/sh", ["-c", line, try TestEnvironment.a2Binary()]).output
         let document = try JSONSerialization.jsonObject(with: Data(output.utf8)) as? [String: Any]
         #expect(((document?["loads"] as? [[String: Any]])?.first?["rounds"] as? [Any])?.count == 3)

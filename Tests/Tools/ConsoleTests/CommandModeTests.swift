@@ -80,7 +80,7 @@ import Testing
     func fullDisk() throws {
         let server = try ServerProcess.start(.a2)
         let console = "'\(try TestEnvironment.a2Binary())' console -p \(server.port)"
-        for command in ["PING", "-c :nodes", "--scan"] {
+        for command in ["PING", "-c :status", "--scan"] {
             _ = try server.connect().call("SET", "key", "1")
             let full = try ChildProcess.run("/bin/sh", ["-c", "\(console) \(command) > /dev/full"])
             #expect(full.exit == .exited(1), "\(command): \(full)")

@@ -48,7 +48,7 @@ import Testing
         defer { server.close() }
         let address = "127.0.0.1:\(server.port)"
         for arguments in [
-            ["console", "-u", address, "PING"], ["console", "-u", address, "-c", ":nodes"],
+            ["console", "-u", address, "PING"], ["console", "-u", address, "-c", ":status"],
             ["inspect", "node", address], ["snapshot", "import-rdb", address, "--into", address],
             ["bench", "-p", "\(server.port)", "-n", "1", "-c", "1", "-t", "get"],
         ] {

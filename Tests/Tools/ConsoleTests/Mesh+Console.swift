@@ -52,7 +52,7 @@ extension Mesh {
         context.isJSON = isJSON
         context.isStopped = isStopped
         context.print = { text in printed.withLock { $0 += text } }
-        let command = try #require(ViewCommand.named(words[0]))
+        let command = try #require(ViewCommand.named(words[0], words.map { Array($0.utf8) }))
         let status = try command.run(words.dropFirst().map { Array($0.utf8) }, context)
         return (status, printed.withLock { $0 })
     }
@@ -60,9 +60,9 @@ extension Mesh {
     /// Every view, with the operands that `addSampleKeys` provides and enough patience for a busy machine.
     static let views = ViewCommand.all.map { view in
         let operands = [
-            "diff": "cart:1", "meta": "cart:1 --all", "groups": "jobs", "quota": "stock", "probe": "--limit 60s",
+            "nodes": "cart:1", "meta": "cart:1 --all", "groups": "jobs", "quota": "stock", "probe": "--limit 60s",
         ]
-        return "\(view.name) \(operands[view.name] ?? "") --timeout 60s"
+        return "\(view.spelling) \(operands[view.variant ?? view.name] ?? "") --timeout 60s"
     }
 
     func addSampleKeys() throws {
@@ -84,4 +84,8 @@ extension Mesh {
         let result = try ChildProcess.run(try TestEnvironment.a2Binary(), node + flags + ["-c", ":" + line])
         return (result.exit, result.output)
     }
+}
+
+extension ViewCommand {
+    var spelling: String { name + (variant.map { " --" + $0 } ?? "") }
 }

@@ -287,7 +287,7 @@ import Testing
     @Test("Every command of the console has its row and does something, and :set names all it knows")
     func colonCommands() {
         #expect(ColonCommand.all.map(\.name) == ConsoleCommand.own.map(\.name))
-        #expect(ViewCommand.all.map(\.name) == ConsoleCommand.views.map(\.name))
+        #expect(ViewCommand.all.filter { $0.variant == nil }.map(\.name) == ConsoleCommand.views.map(\.name))
         let told = ConsoleCommand.named("set").summary.split { !$0.isLetter }.map(String.init)
         for name in ConsoleSettings.names where !name.hasPrefix("no") { #expect(told.contains(name), "\(name)") }
         let help = HelpText.text([], Catalog.builtIn, ReplyStyle())

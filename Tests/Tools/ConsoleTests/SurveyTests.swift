@@ -67,10 +67,10 @@ import Testing
         let events = try rows(server, ":events", "text")
         #expect(events.contains { $0.hasPrefix("slow: ECHO needle") })
         if kind == .a2 { #expect(events.contains { $0.hasPrefix("serving") }) }
-        #expect(try rows(server, ":versions", "replica") == (kind == .a2 ? ["1"] : []))
+        #expect(try rows(server, ":lag --versions", "replica") == (kind == .a2 ? ["1"] : []))
 
         _ = try console(
-            server, ":past", ":hot", ":top", ":diff s", ":meta s",
+            server, ":past", ":hot", ":top", ":show --nodes s", ":show --meta s",
             ":show user:1:name > \(directory.file("k.json"))")
         // One Redis has no digest, so there is no answer.
         let digest = try ChildProcess.run(
@@ -82,13 +82,13 @@ import Testing
         #expect(try client.call("INFO", "stats").string?.contains("total_error_replies:0") == true)
     }
 
-    @Test(":diff does not call a key absent that the user may not read")
+    @Test(":show --nodes does not call a key absent that the user may not read")
     func forbiddenKey() throws {
         let server = try ServerProcess.start(.a2)
         _ = try console(server, "SET secret 1", "ACL SETUSER ops on >pw ~ops:* +@all")
         let result = try ChildProcess.run(
             try TestEnvironment.a2Binary(),
-            ["console", "-p", "\(server.port)", "--user", "ops", "-a", "pw", "-c", ":diff secret"])
+            ["console", "-p", "\(server.port)", "--user", "ops", "-a", "pw", "-c", ":show --nodes secret"])
         #expect(result.exit != .exited(0) && !result.output.contains("absent"), "\(result)")
     }
 
@@ -145,7 +145,7 @@ import Testing
             #expect(walk.output.contains(text))
         }
         for columns in TerminalWidthTests.widths {
-            let lines = [":nodes --timeout 60s", ":memory --timeout 60s", "GET a"].flatMap { ["-c", $0] }
+            let lines = [":status --timeout 60s", ":memory --timeout 60s", "GET a"].flatMap { ["-c", $0] }
             let text = try TerminalWidthTests.shown(["console", "-p", "\(servers[0].port)"] + lines, columns: columns)
             #expect(text.contains(":\(servers[1].port)") && text.contains("2 shards") && text.contains("\"2\""))
         }

@@ -67,7 +67,7 @@ import Testing
     func names() throws {
         let trio = try Mesh.trio()
         let stage = try stage(trio)
-        try stage.terminal.type(":node node-")
+        try stage.terminal.type(":connect node-")
         try stage.terminal.press("\t", until: "node-1  node-2  node-3")
         try stage.terminal.type("3\r")
         try stage.terminal.wait(for: "node-3.ap> ")
@@ -83,10 +83,10 @@ import Testing
         trio.nodes[0].stop()
         try stage.terminal.wait(for: "not connected> ")
         try stage.terminal.wait(for: "node-1 down")
-        try stage.run(":nodes", shows: "node-1 (127.0.0.1:\(trio.nodes[0].port)): cannot connect")
+        try stage.run(":status", shows: "node-1 (127.0.0.1:\(trio.nodes[0].port)): cannot connect")
         try stage.run("@node-3 INFO a2 | cat", shows: "a2_node_id:3\r")
-        try stage.run(":node node-9", shows: "there is no node 'node-9'; known: node-1, node-2, node-3\r\n")
-        try stage.run(":node node-2", shows: "node-2.us> ")
+        try stage.run(":connect node-9", shows: "; known nodes: node-1, node-2, node-3")
+        try stage.run(":connect node-2", shows: "node-2.us> ")
         try stage.run("PING", shows: "PONG\r\n")
     }
 
@@ -104,12 +104,12 @@ import Testing
         try stage.terminal.wait(for: "keys-diverged on node-")
         try stage.terminal.wait(for: ", equal")
         for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "BLOCK") }
-        try stage.terminal.wait(for: "node-3 cut off")
+        try stage.terminal.wait(for: "node-3 isolated")
         // The status gives way to what is typed, and comes back.
         try stage.terminal.type("GET ")
         try stage.terminal.wait(for: "key")
         try stage.terminal.type("\u{15}")
-        try stage.terminal.wait(for: "node-3 cut off")
+        try stage.terminal.wait(for: "node-3 isolated")
         try stage.run(":set nostatus", shows: stage.prompt())
         try stage.run("PING", shows: "PONG\r\n")
     }

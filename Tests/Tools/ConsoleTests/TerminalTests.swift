@@ -22,7 +22,7 @@ import Testing
         try stage.run("GET a | tr 1 7", shows: "\u{1B}[?2004l7\r\n")
         try stage.run(":set typed", shows: stage.prompt("[3]"))
         try stage.run("GET a | tr 1 8", shows: "\u{1B}[?2004l8\r\n")
-        try stage.run(":nodes | grep -c ADDRESS", shows: "\u{1B}[?2004l1\r\n")
+        try stage.run(":status | grep -c ADDRESS", shows: "\u{1B}[?2004l1\r\n")
         try stage.run("INCR greeting x | tr E F", shows: "(error) ERR wrong number of arguments for 'incr' command")
         // Until then the terminal belongs to what runs, and so does Ctrl-D.
         try stage.terminal.wait(for: stage.prompt("[3]"))
@@ -158,7 +158,7 @@ import Testing
         let stage = try TerminalStage()
         try stage.run("MULTI", shows: stage.prompt("(TX)"))
         let free = try ServerProcess.freePort()
-        for line in ["connect 127.0.0.1 \(free)", ":node 127.0.0.1:\(free)"] {
+        for line in ["connect 127.0.0.1 \(free)", ":connect 127.0.0.1:\(free)"] {
             try stage.run(line, shows: "Connection refused; still connected to 127.0.0.1:\(stage.port)\r\n")
             try stage.terminal.wait(for: stage.prompt("(TX)"))
         }
@@ -267,7 +267,7 @@ import Testing
         let stage = try TerminalStage()
         let silent = try ViewScriptedNode { _ in .silence }
         defer { silent.close() }
-        for line in [":node 127.0.0.1:\(silent.port)", "@127.0.0.1:\(silent.port) PING"] {
+        for line in [":connect 127.0.0.1:\(silent.port)", "@127.0.0.1:\(silent.port) PING"] {
             let count = silent.seen.count
             try stage.terminal.type(line + "\r")
             #expect(
@@ -312,9 +312,9 @@ import Testing
     func typedPassword() throws {
         let server = try ServerProcess.start(.a2, ServerProcess.Options(password: "sesame"))
         let stage = try TerminalStage(port: server.port)
-        try stage.run(":nodes", shows: "no access")
+        try stage.run(":status", shows: "no access")
         try stage.run("AUTH sesame", shows: "OK\r\n")
-        try stage.run(":nodes", shows: "  up ")
+        try stage.run(":status", shows: "  up ")
         let admin = try server.connect()
         _ = try admin.call("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes")
         try stage.terminal.wait(for: "\r\u{1B}[J" + stage.prompt())

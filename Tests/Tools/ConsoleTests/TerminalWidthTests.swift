@@ -29,11 +29,13 @@ import Testing
         _ = try trio.call(0, "SETRANGE", key, "\(4 << 20)", "x")
         _ = try trio.call(0, "XGROUP", "CREATE", "jobs", "workers", "0", "MKSTREAM")
         let operands = [
-            "diff": key, "meta": key + " --all", "groups": "jobs", "quota": "none", "probe": "--limit 100ms",
+            "nodes": key, "meta": key + " --all", "groups": "jobs", "quota": "none", "probe": "--limit 100ms",
         ]
-        let lines = ViewCommand.all.map { "\($0.name) \(operands[$0.name] ?? "") --timeout 60s" }
+        let lines = ViewCommand.all.map { "\($0.spelling) \(operands[$0.variant ?? $0.name] ?? "") --timeout 60s" }
         for (view, line) in zip(ViewCommand.all, lines) {
-            #expect(try trio.document(line).members["view"] as? String == view.name)
+            #expect(
+                try trio.document(line).members["view"] as? String
+                    == (view.variant == "nodes" ? "diff" : view.variant ?? view.name))
         }
         let script = lines.filter { !$0.hasPrefix("top") && !$0.hasPrefix("keys") }.flatMap { ["-c", ":" + $0] }
         for columns in Self.widths {

@@ -82,13 +82,13 @@ import Testing
     @Test("A suggested command keeps its blanks when it is read and wrapped")
     func suggestedCommand() throws {
         func bulk(_ text: String) -> ReplyValue { .bulk(Array(text.utf8)) }
-        let command = "A2.KEYSPACE ADOPT a DB 0 PREFIX 'a  b:'"
-        let row = ReplyValue.array([bulk("next"), bulk(command)])
+        let command = "a2 console A2.KEYSPACE ADOPT a DB 0 PREFIX 'a  b:'"
+        let row = ReplyValue.array([bulk("next"), bulk("make them strong: " + command)])
         let report = ReplyValue.array([bulk("findings"), .array([row])])
         let reports = NodeHealth.all(in: .array([bulk("nodes"), .array([report])]), of: "eu")
         let finding = try #require(reports.first?.findings.first)
         let lines: [ViewLine] = [ViewLine([finding.sentence(nowUnixMilliseconds: 0)])]
-        let last: String? = lines.wrapped(ViewStyle(width: 42)).last?.cells.first?.text
+        let last: String? = lines.wrapped(ViewStyle(width: 56)).last?.cells.first?.text
         #expect(last == "  \(command)")
     }
 
@@ -99,7 +99,7 @@ import Testing
             return keys.utf8.compactMap { bar.type($0) }.first
         }
         #expect(outcome("pla\t\r") == .pane(.placement) && outcome("memory\r") == .pane(.memory))
-        #expect(outcome("diff ké\u{7F}\r") == .line(":diff k") && outcome("MEMORY STATS\r") == .line("MEMORY STATS"))
+        #expect(outcome("show ké\u{7F}\r") == .line(":show k") && outcome("MEMORY STATS\r") == .line("MEMORY STATS"))
         #expect(outcome("q\r") == .quit && outcome("\u{7F}") == .cancelled && outcome("q") == nil)
     }
 

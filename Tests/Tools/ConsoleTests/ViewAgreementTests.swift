@@ -1,5 +1,6 @@
 /// In flight or diverged: the rule, and what the pieces of text and numbers are made of.
 import A2Base
+import A2Health
 import A2RESP
 import Testing
 
@@ -149,8 +150,8 @@ import Testing
             "maxmemory_policy": "noeviction",
         ])
         #expect(text(full, nil) == "memory-full on node-2, lag 212ms")
-        #expect(full.remarks.last?.cells[0].text.contains("2.0 KB of 1000 B") == true)
-        #expect(ViewNodes(reading: full).isNegative && !ViewNodes(reading: ViewFixtures.well).isNegative)
+        #expect(full.health.findings.first?.evidence.contains("2.0 KB of 1000 B") == true)
+        #expect(ViewStatus(reading: full).isNegative && !ViewStatus(reading: ViewFixtures.well).isNegative)
         var alone = ViewFixtures.well
         alone.nodes.removeLast(2)
         #expect(text(alone, nil) == "")

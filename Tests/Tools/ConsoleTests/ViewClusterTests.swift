@@ -19,7 +19,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         #expect(try poll(forSeconds: 40) { try trio.document("digest").members["state"] as? String == "equal" })
 
         // All is well: every view ends with 0, and one node was enough to find the others.
-        for line in ["nodes", "lag", "digest", "map", "top", "probe", "diff key:7", "meta key:7 --all"] {
+        for line in ["status", "lag", "digest", "top", "lag --probe", "show key:7 --nodes", "show key:7 --meta --all"] {
             let (status, members) = try trio.document(line)
             #expect(status == 0, "\(line): \(members)")
             #expect(members["schema_version"] as? Int == 1 && list(members["nodes"]).count == 3, "\(line): \(members)")
@@ -37,18 +37,19 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
             return status == 1 && link?["state"] as? String == "down" && (link?["silent_ms"] as? Int ?? 0) >= 500
         }
         #expect(isSeen, "\(members)")
-        #expect(list(members["nodes"]).map { $0["state"] as? String } == ["up", "up", "cut-off"], "\(members)")
-        let why = try trio.console("nodes", isJSON: false).text
-        #expect(why.contains("node-3 is cut off from node-1 and node-2 for "), "\(why)")
+        #expect(list(members["nodes"]).map { $0["state"] as? String } == ["up", "up", "isolated"], "\(members)")
+        let why = try trio.console("status", isJSON: false).text
+        #expect(why.contains("critical: isolated on node-3 for "), "\(why)")
         let unwrapped = why.split(whereSeparator: \.isWhitespace).joined(separator: " ")
-        #expect(unwrapped.contains("s: A2.LINK has disabled the link"), "\(why)")
+        #expect(unwrapped.contains(": A2.LINK has disabled the link"), "\(why)")
         (status, members) = try trio.document("digest")
-        #expect(status == 0 && members["state"] as? String == "in-flight", "\(members)")
+        #expect(status == 1 && members["state"] as? String == "in-flight", "\(members)")
+        #expect((members["summary"] as? String)?.hasPrefix("node-1 and node-2 agree; node-3 is ") == true, "\(members)")
         #expect(
             list(members["missing"]).contains { $0["node"] as? String == "node-3" && $0["replica"] as? String == "1" })
-        (status, members) = try trio.document("diff late:3")
+        (status, members) = try trio.document("show --nodes late:3")
         #expect(members["state"] as? String == "in-flight" && members["differs"] as? Bool == true, "\(members)")
-        (status, members) = try trio.document("probe --from node-1 --limit 300ms")
+        (status, members) = try trio.document("lag --probe --from node-1 --limit 300ms")
         let readers = list(list(members["runs"]).first?["readers"])
         #expect(status == 1 && readers.count == 2)
         #expect(readers.first { $0["node"] as? String == "node-2" }?["state"] as? String == "seen")
@@ -61,7 +62,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         #expect(status == 1 && members["state"] as? String == "diverged", "\(members)")
         #expect(diverged.map { $0["key"] as? String } == ["key:7"], "\(members)")
         let text = try trio.console("digest", isJSON: false).text
-        #expect(text.contains("DIVERGED: 1 diverged") && text.contains("key:7"), "\(text)")
+        #expect(text.contains("node-2 has diverged in 1 key") && text.contains("key:7"), "\(text)")
 
         // Healed: what was in flight arrives, what has diverged stays until it is repaired.
         for other in ["1", "2"] { #expect(try trio.call(2, "A2.LINK", other, "UP") == .ok) }
@@ -73,7 +74,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         #expect(status == 1 && list(members["keys"]).map { $0["key"] as? String } == ["key:7"], "\(members)")
         (status, members) = try trio.document("top")
         #expect(list(members["nodes"]).map { $0["partitions_diverged"] as? Int } == [0, 1, 0], "\(members)")
-        (status, members) = try trio.document("diff key:7")
+        (status, members) = try trio.document("show --nodes key:7")
         let value = list(members["fields"]).first { $0["field"] as? String == "value" }
         #expect(status == 1 && members["state"] as? String == "diverged" && value?["differs"] as? Bool == true)
         #expect(try trio.call(1, "A2.SYNC") == .ok)
@@ -83,10 +84,10 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
 
     private func checkWithoutSecond(_ trio: Mesh) throws {
         trio.nodes[1].stop()
-        let (status, members) = try trio.document("nodes")
+        let (status, members) = try trio.document("status")
         let second = list(members["nodes"]).first { $0["name"] as? String == "node-2" }
         #expect(status == 1 && second?["state"] as? String == "down", "\(members)")
-        for line in ["lag", "digest", "map", "probe", "diff key:7"] {
+        for line in ["lag", "digest", "lag --probe", "show key:7 --nodes"] {
             #expect(try trio.document(line).status == 1, "\(line)")
         }
     }
@@ -96,8 +97,8 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         let trio = try Mesh.trio()
         _ = try trio.call(0, "SET", "cart:17", "three apples")
         #expect(try poll(forSeconds: 40) { try trio.program("digest").exit == .exited(0) })
-        #expect(try trio.program("nodes").text.contains("node-3"))
-        #expect(try trio.program("nodes --what").exit == .exited(2))
+        #expect(try trio.program("status").text.contains("node-3"))
+        #expect(try trio.program("status --what").exit == .exited(2))
         #expect(try trio.call(1, "A2.DEBUG", "CORRUPT", "cart:17") == .ok)
         let (exit, document) = try trio.program("digest", "--json")
         #expect(exit == .exited(1) && document.contains(#""key":"cart:17","partition":"#), "\(document)")
@@ -113,7 +114,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         }
         for name in ["node-3", "3", "127.0.0.1:\(trio.nodes[2].port)"] {
             #expect(try run("@\(name) CONFIG GET maxmemory") == "maxmemory\n\(3 << 30)\n", "\(name)")
-            #expect(try run(":node \(name)", "INFO a2").contains("a2_node_id:3"), "\(name)")
+            #expect(try run(":connect \(name)", "INFO a2").contains("a2_node_id:3"), "\(name)")
         }
         #expect(try run("@all ECHO x") == "node-1:\nx\nnode-2:\nx\nnode-3:\nx\n")
         #expect(try run("@node-4 PING").contains("there is no node 'node-4'; known: node-1, node-2, node-3"))
@@ -133,7 +134,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         }
         let endpoints = [node, redis].map { Endpoint(host: "127.0.0.1", port: UInt16($0.port)) }
         let questions = ClusterQuestions(gatherer: ClusterGatherer(endpoints))
-        let reading = questions.nodes().reading
+        let reading = questions.lag().reading
         #expect(reading.nodes[0].isAnswering)
         guard case .foreign(let version) = reading.nodes[1].condition else {
             Issue.record("\(reading.nodes[1])")
@@ -148,16 +149,17 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
     @Test("Words that make no sense are refused, with what would make some")
     func usage() {
         let cases = [
-            ("lag", "--watch soon", "--watch takes a time from 10ms to 1h such as 500ms or 2s, not 'soon'"),
-            ("lag", "--watch", "--watch needs a value: :lag [--watch TIME]"),
-            ("lag", "x", "wrong number of arguments: :lag [--watch TIME]"),
-            ("diff", "", "wrong number of arguments: :diff KEY"),
-            ("nodes", "--what", "unknown flag '--what': :nodes"),
+            ("status", "--wait soon", "--wait takes a time from 10ms to 1000h such as 500ms or 2s, not 'soon'"),
+            ("status", "--wait", "--wait needs a value: :status [--wait TIME]"),
+            ("status", "x", "wrong number of arguments: :status [--wait TIME]"),
+            ("show", "--nodes", "wrong number of arguments: :show KEY [--nodes | --meta [--all]] [--json]"),
+            ("status", "--what", "unknown flag '--what': :status [--wait TIME]"),
         ]
         for (name, words, message) in cases {
             let context = ViewContext(endpoints: [Endpoint(host: "127.0.0.1", port: 1)])
             #expect(throws: ViewUsage(description: message)) {
-                _ = try ViewCommand.named(name)?.run(words.split(separator: " ").map { Array($0.utf8) }, context)
+                let words = words.split(separator: " ").map { Array($0.utf8) }
+                _ = try ViewCommand.named(name, words)?.run(words, context)
             }
         }
     }

@@ -2,6 +2,7 @@
 import A2Base
 import A2Health
 import A2RESP
+import A2RESPClient
 import Testing
 
 @testable import A2Console
@@ -38,8 +39,8 @@ enum ViewFixtures {
         peer.silentMilliseconds = 100
         peer.pendingFrames = frames
         peer.pendingBytes = frames * 44
-        peer.outgoing = state
-        peer.incoming = state
+        peer.outgoing = LinkState(rawValue: state) ?? .down
+        peer.incoming = LinkState(rawValue: state) ?? .down
         return peer
     }
 

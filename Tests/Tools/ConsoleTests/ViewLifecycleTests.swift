@@ -17,11 +17,11 @@ import Testing
     private func expectHealthy(_ trio: Mesh, _ open: ClusterGatherer, after event: String) throws {
         try trio.waitUntilLinked()
         let isEqual = try poll(forSeconds: 60) {
-            try trio.console("nodes --timeout 60s").status == 0
+            try trio.console("status --timeout 60s").status == 0
                 && trio.document("digest --timeout 60s").members["state"] as? String == "equal"
         }
         guard isEqual else {
-            throw TestSupportError("after \(event): \(try trio.console("nodes", isJSON: false).text)")
+            throw TestSupportError("after \(event): \(try trio.console("status", isJSON: false).text)")
         }
         for line in Mesh.views {
             let (status, members) = try trio.document(line)

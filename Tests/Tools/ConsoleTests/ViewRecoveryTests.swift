@@ -97,9 +97,9 @@ private final class RequestCounter: Sendable {
         old.link = "down"
         cluster.members[2].replica = replicas.new
         cluster.members = (cluster.members + [old]).sorted { ($0.id, $0.replica) < ($1.id, $1.replica) }
-        for view in ["nodes", "lag", "map", "top", "digest"] {
+        for view in ["status", "lag", "top", "digest"] {
             let result = try cluster.console(["-c", ":\(view) --timeout 60s"])
-            #expect(result.exit == .exited(0) && !result.output.contains("cut off"), "\(view): \(result)")
+            #expect(result.exit == .exited(0) && !result.output.contains("isolated"), "\(view): \(result)")
         }
     }
 
@@ -149,8 +149,8 @@ private final class RequestCounter: Sendable {
         let redis = try ServerProcess.start(.redis)
         let arguments = ["--node", "127.0.0.1:\(redis.port)", "-c", ":digest --timeout 60s"]
         let text = try cluster.console(arguments)
-        #expect(text.exit == .exited(1) && !text.output.contains("equal:"), "\(text)")
-        #expect(text.output.contains("INCOMPLETE: 127.0.0.1:\(redis.port) not compared"), "\(text)")
+        #expect(text.exit == .exited(1) && !text.output.contains("equal"), "\(text)")
+        #expect(text.output.contains("127.0.0.1:\(redis.port) could not be compared"), "\(text)")
         #expect(try cluster.console(["--json"] + arguments).output.contains(#""state":"incomplete""#))
         withExtendedLifetime(redis) {}
     }
@@ -159,7 +159,7 @@ private final class RequestCounter: Sendable {
     func statuses() throws {
         let cluster = try ScriptedCluster()
         cluster.members[2].link = "down"
-        for view in ["nodes", "lag", "map", "top"] {
+        for view in ["status", "lag", "top"] {
             #expect(try cluster.console(["-c", ":\(view) --timeout 60s"]).exit == .exited(1), "\(view)")
         }
         let result = try cluster.console(["-c", ":lag --timeout 60s", "-c", ":digest --timeout 60s", "-c", "FLUSHALL"])

@@ -22,22 +22,24 @@ import Testing
             try poll(forSeconds: 60) {
                 try trio.document("digest --timeout 60s").members["state"] as? String == "equal"
             })
-        for line in Mesh.views where !line.hasPrefix("clients") && !line.hasPrefix("memory") {
+        for line in Mesh.views where !line.hasPrefix("memory") {
             let (status, members) = try trio.document(line)
             // Nodes that refuse clients are not healthy.
-            let expected: Int32 = ["nodes", "top", "health"].contains { line.hasPrefix($0) } ? 1 : 0
+            let expected: Int32 = ["status", "top"].contains { line.hasPrefix($0) } ? 1 : 0
             #expect(
                 status == expected && nodes(members, "asked_through") == [nil, "node-1", "node-1"],
                 "\(line): \(members)")
         }
         let clients = try trio.console("clients --timeout 60s", isJSON: false).text
-        #expect(clients.contains("node-2: ERR 'CLIENT' cannot be relayed"), "\(clients)")
+        #expect(
+            clients.contains("node-2") && !clients.contains("ERR") && !clients.contains("client|list"), "\(clients)")
 
         #expect(try holders[1].call("A2.DEBUG", "CORRUPT", "ready:0") == .ok)
         let top = try trio.console("top --timeout 60s", isJSON: false)
         #expect(top.status == 1 && top.text.contains("! ready:0 differs on node-3"), "\(top)")
-        #expect(top.text.contains("node-2 and node-3: not reachable from here, asked through node-1"), "\(top)")
-        #expect(try trio.document("diff ready:0 --timeout 60s").members["state"] as? String == "diverged")
+        #expect(
+            top.text.contains("node-2 and node-3: asked through node-1 (it has reached maxclients)"), "\(top)")
+        #expect(try trio.document("show --nodes ready:0 --timeout 60s").members["state"] as? String == "diverged")
 
         let open = ClusterGatherer(
             [Endpoint(host: "127.0.0.1", port: UInt16(trio.nodes[0].port))],
@@ -45,7 +47,7 @@ import Testing
         #expect(open.read().isWhole)
         for other in ["1", "2"] { _ = try holders[1].call("A2.LINK", other, "BLOCK") }
         // The node still serves clients, so it must not be called down.
-        #expect(poll(forSeconds: 60) { open.read().nodes.map(\.stateWord) == ["up", "up", "unreachable"] })
+        #expect(poll(forSeconds: 60) { open.read().nodes.map(\.stateCell.text).last == "isolated" })
         for other in ["1", "2"] { _ = try holders[1].call("A2.LINK", other, "UP") }
         #expect(poll(forSeconds: 60) { open.read().isWhole })
         for holder in holders { _ = try holder.call("CONFIG", "SET", "maxclients", "100") }
@@ -81,12 +83,12 @@ import Testing
         #expect(try other.call("EXISTS", "large") == .integer(1))
 
         _ = try call("ACL SETUSER app on nopass ~* +@all -@admin")
-        _ = try call("ACL SETUSER narrow on nopass ~own:* +@all")
+        _ = try call("ACL SETUSER narrow on nopass ~own:* +@all -client|list")
         _ = try call("AUTH app x")
         #expect(try call("A2.RELAY 2 2 TYPE own:1").string?.hasPrefix("NOPERM") == true)
         _ = try call("AUTH narrow x")
         #expect(try call("A2.RELAY 2 2 TYPE own:1").isError == false)
-        for words in ["2 TYPE own:1 2 STRLEN large", "1 A2.DIGEST", "1 A2.EVENTS"] {
+        for words in ["2 TYPE own:1 2 STRLEN large", "1 A2.DIGEST", "1 A2.EVENTS", "2 CLIENT LIST"] {
             #expect(try call("A2.RELAY 2 " + words).string?.hasPrefix("NOPERM") == true, "\(words)")
         }
 

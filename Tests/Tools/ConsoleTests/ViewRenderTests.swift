@@ -8,36 +8,36 @@ import Testing
 
 @Suite struct ViewRenderTests {
     @Test("Nodes at 120") func nodes120() {
-        let text = shown(ViewNodes(reading: ViewFixtures.hurt), width: 120)
+        let text = shown(ViewStatus(reading: ViewFixtures.hurt), width: 120)
         expect(
             text,
             #"""
 
-            NODE            ID  ADDRESS         REGION  STATE   KEYS  CMDS/S  CLIENTS    MEMORY   UPTIME    CLOCK  VERSION
-            node-1           1  127.0.0.1:7001  eu      up      1200     340       12    2.1 MB  3 h 5 m  +0.1 ms  a2 0.1.0
-            node-2           2  127.0.0.1:7002  us      up      1200   12.4k       12    2.1 MB  3 h 5 m  +0.1 ms  a2 0.1.0
-            node-3           3  127.0.0.1:7003  —       down       —       —        —         —        —        —  —
-            127.0.0.1:6379   —  127.0.0.1:6379  —       not a2     5       0        1  878.9 KB   30.0 s        —  Redis 7.0.15
+            NAME            ID  REGION  ADDRESS         STATE   PEERS    LAG  KEYS  CLIENTS    MEMORY  VERSION
+            node-1           1  eu      127.0.0.1:7001  up      1 of 2  1 ms  1200       12    2.1 MB  a2 0.1.0
+            node-2           2  us      127.0.0.1:7002  up      1 of 2  2 ms  1200       12    2.1 MB  a2 0.1.0
+            node-3           3          127.0.0.1:7003  down
+            127.0.0.1:6379              127.0.0.1:6379  not a2                   5        1  878.9 KB  Redis 7.0.15
+
             node-3 (127.0.0.1:7003): cannot connect: Connection refused
-            127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers
             node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its client address with --node
 
             """#)
     }
 
     @Test("Nodes at 80") func nodes80() {
-        let text = shown(ViewNodes(reading: ViewFixtures.hurt), width: 80)
+        let text = shown(ViewStatus(reading: ViewFixtures.hurt), width: 80)
         expect(
             text,
             #"""
 
-            NODE            ID  ADDRESS         REGION  STATE   KEYS  CMDS/S    MEMORY
-            node-1           1  127.0.0.1:7001  eu      up      1200     340    2.1 MB
-            node-2           2  127.0.0.1:7002  us      up      1200   12.4k    2.1 MB
-            node-3           3  127.0.0.1:7003  —       down       —       —         —
-            127.0.0.1:6379   —  127.0.0.1:6379  —       not a2     5       0  878.9 KB
+            NAME            ID  REGION  ADDRESS         STATE   PEERS    LAG  KEYS  CLIENTS
+            node-1           1  eu      127.0.0.1:7001  up      1 of 2  1 ms  1200       12
+            node-2           2  us      127.0.0.1:7002  up      1 of 2  2 ms  1200       12
+            node-3           3          127.0.0.1:7003  down
+            127.0.0.1:6379              127.0.0.1:6379  not a2                   5        1
+
             node-3 (127.0.0.1:7003): cannot connect: Connection refused
-            127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers
             node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its client
               address with --node
 
@@ -45,20 +45,19 @@ import Testing
     }
 
     @Test("Nodes at 40") func nodes40() {
-        let text = shown(ViewNodes(reading: ViewFixtures.hurt), width: 40)
+        let text = shown(ViewStatus(reading: ViewFixtures.hurt), width: 40)
         expect(
             text,
             #"""
 
-            NODE            ADDRESS         STATE
+            NAME            ADDRESS         STATE
             node-1          127.0.0.1:7001  up
             node-2          127.0.0.1:7002  up
             node-3          127.0.0.1:7003  down
             127.0.0.1:6379  127.0.0.1:6379  not a2
+
             node-3 (127.0.0.1:7003): cannot connect:
               Connection refused
-            127.0.0.1:6379 is Redis 7.0.15, not an
-              a2 node: it has no peers
             node 9 (node-9) is known at
               127.0.0.1:17009 only, its peer port:
               name its client address with --node
@@ -71,6 +70,8 @@ import Testing
         expect(
             text,
             #"""
+
+            node-3 is missing writes of node-2; node-2 is missing writes of node-3.
 
             NODE    behind node-1            behind node-2  behind node-3
             node-1              ·           1 ms, 3 writes         210 ms
@@ -86,6 +87,8 @@ import Testing
         expect(
             text,
             #"""
+
+            node-1 and node-2 are up to date; node-3 is down.
 
             NODE             behind node-1            behind node-2  behind node-3
             node-1                       .           1 ms, 3 writes   down 1 m 5 s
@@ -105,6 +108,9 @@ import Testing
             text,
             #"""
 
+            node-3 is missing writes of node-2;
+              node-2 is missing writes of node-3.
+
             NODE    BEHIND                       BY
             node-2  node-3              down 12.3 s
             node-3  node-2  down 12.3 s, 840 writes
@@ -118,89 +124,19 @@ import Testing
             """#)
     }
 
-    @Test("The map") func map80() {
-        let text = shown(ViewMap(reading: ViewFixtures.cut), width: 80)
-        expect(
-            text,
-            #"""
-
-            ● node-1  eu  127.0.0.1:7001  up
-            ├──▶  node-2  up    2 ms behind
-            └──▶  node-3  up  212 ms behind
-            ● node-2  us  127.0.0.1:7002  up
-            ├──▶  node-1  up      1 ms behind  3 writes, 132 B unsent
-            └─╳─  node-3  down  12.3 s silent  840 writes, 36.1 KB unsent
-            ● node-3  ap  127.0.0.1:7003  up
-            ├──▶  node-1  up    210 ms behind
-            └─╳─  node-2  down  12.3 s silent
-            node-2 has no link with node-3 for 12.3 s
-
-            """#)
-    }
-
-    @Test("The map in ASCII, narrow") func map40() {
-        let text = shown(ViewMap(reading: ViewFixtures.hurt), width: 40, isUnicode: false)
-        expect(
-            text,
-            #"""
-
-            * node-1  eu  127.0.0.1:7001  up
-            |-->  node-2  up       2 ms behind
-            `-X-  node-3  down  1 m 5 s silent
-            * node-2  us  127.0.0.1:7002  up
-            |-->  node-1  up      1 ms behind
-            `-X-  node-3  down  12.3 s silent
-            * node-3  127.0.0.1:7003  down
-            |-X-  node-1  down  1 m 5 s silent
-            `-X-  node-2  down   12.3 s silent
-            * 127.0.0.1:6379  127.0.0.1:6379  not a2
-            node-3 (127.0.0.1:7003): cannot connect:
-              Connection refused
-            127.0.0.1:6379 is Redis 7.0.15, not an
-              a2 node: it has no peers
-            node 9 (node-9) is known at
-              127.0.0.1:17009 only, its peer port:
-              name its client address with --node
-
-            """#)
-    }
-
-    @Test("The map for Graphviz") func mapDot() {
-        let text = shown(ViewMap(reading: ViewFixtures.cut, isDot: true), width: 1000)
-        expect(
-            text,
-            #"""
-
-            digraph a2 {
-              rankdir=LR;
-              "node-1" [label="node-1\neu", color=black];
-              "node-2" [label="node-2\nus", color=black];
-              "node-3" [label="node-3\nap", color=black];
-              "node-2" -> "node-1" [label="1 ms, 3 writes", color=black];
-              "node-3" -> "node-1" [label="210 ms", color=black];
-              "node-1" -> "node-2" [label="2 ms", color=black];
-              "node-3" -> "node-2" [label="down 12.3 s", color=red, style=dashed];
-              "node-1" -> "node-3" [label="212 ms", color=black];
-              "node-2" -> "node-3" [label="down 12.3 s, 840 writes", color=red, style=dashed];
-            }
-
-            """#)
-    }
-
     @Test("Digest with its partitions") func digest80() {
         let text = shown(ViewDigest(reading: ViewFixtures.diverged, showsPartitions: true), width: 80)
         expect(
             text,
             #"""
 
-            NODE    DIGEST                            STATE
-            node-1  a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1
-            node-2  a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1
-            node-3  b2b2b2b2b2b2b2b2b2b2b2b2b2b2b2b2  differs
+            node-1 and node-2 agree; node-3 has diverged in 1 key.
 
-            DIVERGED: 1 diverged, 2 in flight, 253 equal of 256 partitions, looked at again
-              after 520 ms
-            node-3 lacks writes of node-2: 2 partitions, for 12.3 s at least
+            KEY          DB  STATE      DIFFERS ON  PARTITION
+            cart:17       0  diverged   node-3              7
+            "\xff\x00A"   3  in-flight  node-3            130
+            and 4 more keys
+            1 more partition not looked into: --all does
 
               0 ·······#························································
              64 ································································
@@ -208,11 +144,12 @@ import Testing
             192 ·······························································~
                 · equal   ~ in flight   # diverged
 
-            KEY          DB  STATE      DIFFERS ON  PARTITION
-            cart:17       0  diverged   node-3              7
-            "\xff\x00A"   3  in-flight  node-3            130
-            and 4 more keys
-            1 more partition not looked into: --all does
+            NODE    DIGEST                            STATE
+            node-1  a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1
+            node-2  a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1
+            node-3  b2b2b2b2b2b2b2b2b2b2b2b2b2b2b2b2  differs
+            partitions: 1 diverged, 2 in flight, 253 equal; compared twice within 520 ms
+            node-3 lacks writes of node-2: 2 partitions, for 12.3 s at least
             node-2 has no link with node-3 for 12.3 s
 
             """#)
@@ -239,16 +176,8 @@ import Testing
             text,
             #"""
 
-            NODE    DIGEST                   STATE
-            node-1  a1a1a1a1a1a1a1a1a1a1a1…
-            node-2  a1a1a1a1a1a1a1a1a1a1a1…
-            node-3  b2b2b2b2b2b2b2b2b2b2b2…  differs
-
-            DIVERGED: 1 diverged, 2 in flight, 253
-              equal of 256 partitions, looked at
-              again after 520 ms
-            node-3 lacks writes of node-2: 2
-              partitions, for 12.3 s at least
+            node-1 and node-2 agree; node-3 has
+              diverged in 1 key.
 
             KEY          DB  STATE      DIFFERS ON
             cart:17       0  diverged   node-3
@@ -256,6 +185,15 @@ import Testing
             and 4 more keys
             1 more partition not looked into: --all
               does
+
+            NODE    DIGEST                   STATE
+            node-1  a1a1a1a1a1a1a1a1a1a1a1…
+            node-2  a1a1a1a1a1a1a1a1a1a1a1…
+            node-3  b2b2b2b2b2b2b2b2b2b2b2…  differs
+            partitions: 1 diverged, 2 in flight, 253
+              equal; compared twice within 520 ms
+            node-3 lacks writes of node-2: 2
+              partitions, for 12.3 s at least
             node-2 has no link with node-3 for
               12.3 s
 
@@ -334,8 +272,8 @@ import Testing
             #"""
 
             a2 top · 3 nodes · 16:00:00Z                                                                                  1 diverged
-            ! link-down on node-2: no link with node-3. Next: check that node, and the network between the peer ports. See: a2 help
-              partition
+            ! link-down on node-2: no link with node-3. Next: check that node, and the network between the peer ports; see:
+              a2 help partition
             ! cart:17 differs on node-3 after the same writes; a majority, if any, repairs it, or press r
 
               NODE       STATE  CMDS/S  LAST 1 MIN       P50    P99  ERRORS/S     LAG        MEMORY  DISK FREE  KEYS  DATA
@@ -402,14 +340,14 @@ import Testing
             text,
             #"""
 
-            a2 top · 3 nodes · 16:00:00Z                                                   1 cut off, 1 diverged
+            a2 top · 3 nodes · 16:00:00Z                                                  1 isolated, 1 diverged
             ! isolated on node-3: it reaches no peer. Next: repair the network
             ! cart:17 differs on node-3 after the same writes; a majority, if any, repairs it, or press r
 
-              NODE       STATE    CMDS/S  LAST 1 MIN      P99  ERRORS/S     LAG        MEMORY  DISK FREE  KEYS
-            > node-1.eu  up          340    ▁▁▁▁▅▅▁▁▇▇  48 µs       0.4    1 ms  2.1 MB (52%)    30.0 GB  1200
-              node-2.us  up        12.4k          ▁▁▇▇      —         —    2 ms        2.1 MB             1200
-              node-3.ap  CUT OFF     340        ▁▁▁▁▁▁      —         —  12.3 s        2.1 MB             1200
+              NODE       STATE     CMDS/S  LAST 1 MIN      P99  ERRORS/S     LAG        MEMORY  DISK FREE  KEYS
+            > node-1.eu  up           340    ▁▁▁▁▅▅▁▁▇▇  48 µs       0.4    1 ms  2.1 MB (52%)    30.0 GB  1200
+              node-2.us  up         12.4k          ▁▁▇▇      —         —    2 ms        2.1 MB             1200
+              node-3.ap  ISOLATED     340        ▁▁▁▁▁▁      —         —  12.3 s        2.1 MB             1200
 
             node-1: a2 0.1.0, up 3 h 5 m, errors: WRONGTYPE, undo reaches back 2 h 0 m
             memory ██████████░░░░░░░░░░ 52% of 4.0 MB limit  disk ██████████████░░░░░░ 30.0 GB of 100.0 GB free
@@ -430,7 +368,7 @@ import Testing
             """#)
         let style = ViewStyle(width: 160, usesColour: true)
         let red = top.nodeTable(style).lines(style).flatMap(\.cells).filter { $0.tone == .bad }.map(\.text)
-        #expect(red.map { $0.filter { $0 != " " } }.filter { !$0.isEmpty } == ["CUTOFF", "12.3s", "DIVERGED"])
+        #expect(red.map { $0.filter { $0 != " " } }.filter { !$0.isEmpty } == ["ISOLATED", "12.3s", "DIVERGED"])
     }
 
     @Test("Of two nodes that have lost each other neither is blamed, and the reason is the one that explains it")
@@ -487,7 +425,7 @@ import Testing
 
             a2 top    1 diverged
             ! link-down on node>
-              and 1 more: :heal>
+              and 1 more: :stat>
               NODE    STATE    >
             1 nodes 2 3 4 5 6 7
 

@@ -101,7 +101,9 @@ import Testing
     @Test("Every subcommand that is shown is run by main.swift")
     func dispatch() throws {
         let main = try #require(contents(Self.root + "/Sources/a2/main.swift"))
-        for command in Subcommand.visible { #expect(main.contains("case \"\(command.name)\":"), "\(command.name)") }
+        for command in Subcommand.visible where !ConsoleMain.printsView(command) {
+            #expect(main.contains("case \"\(command.name)\":"), "\(command.name)")
+        }
     }
 
     private static let sources = [

@@ -39,7 +39,9 @@ import Testing
         ("a2 bench converge --parti", ["--partition"]),
         ("a2 bench run -c 5", []), ("a2 console --colo", ["--color"]), ("a2 console --color ne", ["never"]),
         ("a2 console -p 7 --js", ["--json"]), ("a2 snapshot import-r", ["import-rdb"]),
-        ("a2 snapshot save --format ndj", ["ndjson"]), ("a2 inspect digest --depth buc", ["bucket"]),
+        ("a2 snapshot save --format ndj", ["ndjson"]), ("a2 status par", ["paris"]),
+        ("a2 top --node par", ["paris"]), ("a2 cluster config set maxmemory-pol", ["maxmemory-policy"]),
+        ("a2 help memory-fu", ["memory-full"]),
     ]
 
     /// One shell completes all lines: starting one takes longer than all of them.
@@ -57,7 +59,7 @@ import Testing
 
     @Test("bash completes subcommands, verbs, flags and their values")
     func bash() throws {
-        try check("bash", BashCompletion.script(Self.all)) { line in
+        try check("bash", "a2() { echo paris; }\n" + BashCompletion.script(Self.all)) { line in
             "COMP_WORDS=(\(line)); COMP_CWORD=$((${#COMP_WORDS[@]}-1)); _a2\n"
                 + "(( ${#COMPREPLY[@]} )) && printf '%s\\n' \"${COMPREPLY[@]}\""
         }
@@ -65,7 +67,7 @@ import Testing
 
     @Test("fish completes subcommands, verbs, flags and their values")
     func fish() throws {
-        try check("fish", FishCompletion.script(Self.all)) { "complete -C '\($0)'" }
+        try check("fish", "function a2; echo paris; end\n" + FishCompletion.script(Self.all)) { "complete -C '\($0)'" }
     }
 
     /// zsh completes only at a terminal: it has one of its own, into which each line is typed, then Tab, then a key
@@ -81,6 +83,7 @@ import Testing
             fpath=(\(folder) $fpath)
             autoload -Uz compinit && compinit -u -D
             PS1=''
+            a2() { echo paris }
             shown() { print -r -- "<<$BUFFER>>"; BUFFER=; zle redisplay }
             zle -N shown
             bindkey '^I' complete-word

@@ -9,6 +9,7 @@ import A2Base
 import A2Commands
 import A2Consensus
 import A2Execution
+import A2Health
 import A2NodeState
 import A2RESP
 import Synchronization
@@ -188,7 +189,7 @@ public final class HomeDestination: RemoteDestination {
 
     private func canDial(_ peer: UInt8) -> Bool {
         node.cluster.withLock {
-            $0.peers.contains { $0.node == peer && ["up", "syncing"].contains($0.outgoing) }
+            $0.peers.contains { $0.node == peer && $0.outgoing.isOpen }
         }
     }
 

@@ -2,6 +2,7 @@
 import A2Backlog
 import A2Base
 import A2Execution
+import A2Health
 import A2Membership
 import A2NodeState
 import A2PeerWire
@@ -125,7 +126,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         status.bytesSent = peer.bytesSent
         status.bytesReceived = peer.bytesReceived
         if let link = peer.upstream.flatMap({ network.link($0) }), link.isEstablished {
-            status.outgoing = "up"
+            status.outgoing = .up
             status.reason = nil
             status.helper = link.helper
             status.pendingBytes = status.bytes(after: link.sending.acknowledged, backlogEnd: node.backlog.end)
@@ -134,14 +135,14 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
             status.bytesSent &+= link.bytesSent
             status.bytesReceived &+= link.bytesReceived
         } else if network.targets.contains(where: { $0.replica == entry.replica && $0.state == .dialling }) {
-            status.outgoing = "connecting"
+            status.outgoing = .connecting
         }
         if let link = peer.downstream.flatMap({ network.link($0) }), link.isEstablished {
             status.entrance = link.entrance
             status.partitionsMissing = replicator.repair.count(link: link.number)
-            status.incoming = replicator.hasHoles(link) || status.partitionsMissing > 0 ? "syncing" : "up"
+            status.incoming = replicator.hasHoles(link) || status.partitionsMissing > 0 ? .syncing : .up
             // An earlier lag measurement is meaningless for a stream that has stopped or has a gap.
-            if status.incoming == "up" { status.lagMilliseconds = link.receiving.lagMilliseconds }
+            if status.incoming == .up { status.lagMilliseconds = link.receiving.lagMilliseconds }
             status.clockLeadMilliseconds = link.receiving.clockLeadMilliseconds
             status.framesReceived &+= link.receiving.framesApplied
             status.bytesSent &+= link.bytesSent

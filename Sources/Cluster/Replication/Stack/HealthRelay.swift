@@ -32,7 +32,8 @@ final class HealthRelay: PeerProtocol {
         switch event {
         case .streamStarted: sent = nil
         case .linkClosed(let link, wasCurrent: true) where !link.isUpstream:
-            if let peer = link.peer { node.health.noteLinkClosed(from: peer.replica) }
+            guard let peer = link.peer else { break }
+            node.health.noteLinkClosed(from: peer.replica, nowMilliseconds: node.process.steadyMilliseconds())
         default: break
         }
     }

@@ -3,6 +3,7 @@
 import A2Backlog
 import A2Base
 import A2Commands
+import A2Health
 import A2Keyspace
 import A2NodeState
 import A2Options
@@ -24,7 +25,7 @@ extension Node {
     /// Peers with an outgoing link, presented as Redis replicas. The offset is the acknowledged backlog position.
     func followers(_ report: ClusterReport) -> [(peer: ClusterReport.Peer, offset: UInt64)] {
         let end = backlog.end
-        return report.peers.filter { $0.outgoing == "up" }.map { ($0, end - min($0.pendingBytes, end)) }
+        return report.peers.filter { $0.outgoing == .up }.map { ($0, end - min($0.pendingBytes, end)) }
     }
 }
 
@@ -82,10 +83,14 @@ extension InfoReport {
 
     /// Without the commands of consoles and exporters. Percentiles of an interval follow from two histograms.
     private var applicationLoad: Fields {
-        let sum = node.statistics.applicationSum
-        let buckets = node.statistics.nanosecondBuckets(sum).map { "\($0.upTo)=\($0.count)" }
+        let buckets = node.statistics.nanosecondBuckets(node.statistics.waitSum).map { "\($0.upTo)=\($0.count)" }
+        let oldest = node.process.readings().oldestWait
         return [
-            ("a2_application_commands", "\(sum.calls)"), ("a2_application_latency_ns", buckets.joined(separator: ",")),
+            ("a2_application_commands", "\(node.statistics.applicationSum.calls)"),
+            ("a2_application_latency_ns", buckets.joined(separator: ",")),
+            ("a2_oldest_wait_ms", "\(oldest?.milliseconds ?? 0)"),
+            ("a2_oldest_wait_cause", oldest?.cause.rawValue ?? ""),
+            ("a2_protected", node.refusesRemoteClients ? "1" : "0"),
         ]
     }
 
@@ -121,7 +126,7 @@ extension InfoReport {
 
     private var peerLines: Fields {
         presentPeers.enumerated().map { number, peer in
-            let state = peer.isLinked ? "up" : peer.outgoing == "up" ? peer.incoming : peer.outgoing
+            let state = peer.isLinked ? .up : peer.outgoing == .up ? peer.incoming : peer.outgoing
             let isCounted = cluster.counted.contains(peer.replica)
             return (
                 "a2_peer\(number)",
@@ -169,7 +174,7 @@ extension InfoReport {
             ("crdt_slots", "0-\(Slots.count - 1)"), ("crdt_replid", "\(node.replica)"),
             ("crdt_clock", "\(survey.latest[node.replica])"), ("crdt_ovc", vector(survey.latest)),
         ]
-        for (number, peer) in peers.filter({ $0.outgoing == "up" }).enumerated() {
+        for (number, peer) in peers.filter({ $0.outgoing == .up }).enumerated() {
             let (host, port) = peer.hostAndPort
             fields.append(
                 ("crdt_peer\(number)", "id=\(peer.node),ip=\(host),port=\(port),state=\(peer.incoming)"))

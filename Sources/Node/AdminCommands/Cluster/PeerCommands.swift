@@ -4,6 +4,7 @@ import A2Backlog
 import A2Base
 import A2CRDT
 import A2Commands
+import A2Health
 import A2Keyspace
 import A2NodeState
 import A2Options
@@ -167,8 +168,8 @@ extension ReplyWriter {
         field("client-address", peer.clientAddress(isEncrypted: isEncrypted))
         field("membership", peer.membership)
         field("health", peer.health)
-        field("outgoing", peer.outgoing)
-        field("incoming", peer.incoming)
+        field("outgoing", peer.outgoing.rawValue)
+        field("incoming", peer.incoming.rawValue)
         field("reason", peer.reason)
         field("lag-ms", peer.lagMilliseconds)
         field("rtt-ms", peer.roundTripMilliseconds)

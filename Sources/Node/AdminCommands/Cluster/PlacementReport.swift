@@ -1,6 +1,7 @@
 /// Where the partitions are and should be, as this node knows it: the source of A2.PLACEMENT, INFO and the metrics.
 import A2Base
 import A2Commands
+import A2Health
 import A2Membership
 import A2NodeState
 import A2Options
@@ -113,7 +114,7 @@ extension ClusterReport.Peer {
     /// The links of a killed node end at once, seconds before it is suspected.
     fileprivate var isUp: Bool {
         health == PeerCondition.unreachable.name
-            || health == PeerCondition.alive.name && (outgoing == "up" || incoming != "down")
+            || health == PeerCondition.alive.name && (outgoing == .up || incoming != .down)
     }
 }
 

@@ -5,16 +5,68 @@ import A2Health
 import A2Keyspace
 import A2NodeState
 import A2Options
+import Synchronization
 
 let clientRules: [FindingRule] = [
     FindingRule(
         code: .connectionsRefused, severity: .critical,
         meaning: "The node has reached maxclients, or has refused a connection in the last ten seconds.",
-        nextStep: "find the leak with :clients, raise maxclients, or set timeout to close idle clients",
-        check: refusedConnections),
+        nextStep: clientsAdvice, check: refusedConnections),
+    FindingRule(
+        code: "connections-low", severity: .warning, meaning: "The node has 90% of the clients that maxclients allows.",
+        nextStep: clientsAdvice
+    ) { facts in
+        let limit = facts.settings.integer(.maxclients)
+        return .when(
+            limit - limit / 10..<limit ~= facts.readings.connectedClients,
+            "it has \(facts.readings.connectedClients) of the \(limit) clients that maxclients allows\(facts.busiestHost)"
+        )
+    },
+    FindingRule(
+        code: "clients-dropped", severity: .warning,
+        meaning: "The node has closed two or more clients in the last ten seconds, because they exceeded a limit.",
+        nextStep: "make that client read faster, or raise the limit; see who is near it: a2 console :clients"
+    ) { facts in
+        let dropped = facts.recent.droppedClients
+        guard dropped.total >= 2, let (most, count) = dropped.first else { return [] }
+        let evidence = "\(dropped.total) clients closed \(facts.recentText), \(count) from \(most.host): \(most.reason)"
+        return [Observation(evidence: evidence)]
+    },
+    FindingRule(
+        code: "client-buffers-large", severity: .notice, timing: .after(seconds: 5),
+        meaning:
+            "Clients hold 8 MB or more in unread replies, unfinished requests or open transactions. From a quarter "
+            + "of maxmemory on this is a warning.",
+        nextStep: "correct that client, or set maxmemory-clients; see the largest: a2 console :clients"
+    ) { facts in
+        // A reply that refers to a stored value is not counted as memory of its client.
+        let bytes = max(facts.node.memory.clientBytes.load(ordering: .relaxed), facts.readings.outputBufferBytesMax)
+        guard bytes >= 8 << 20 else { return [] }
+        let limit = facts.node.memory.limitBytes
+        return [
+            Observation(
+                evidence: "the buffers of its clients hold \(String(humanBytes: bytes))",
+                severity: limit > 0 && bytes >= limit / 4 ? .warning : .notice)
+        ]
+    },
+    FindingRule(
+        code: "logins-failing", severity: .warning,
+        meaning: "At least five logins have failed in the last ten seconds, and a tenth of all new connections.",
+        nextStep:
+            "give that client the current password, or block its address; see who tried: a2 console :events --audit"
+    ) { facts in
+        let failed = facts.recent.failedLogins
+        guard let (most, count) = failed.first else { return [] }
+        return .when(
+            failed.total >= max(5, facts.recent[.connections] / 10),
+            "\(failed.total) logins failed \(facts.recentText), \(count) from \(most.host)"
+                + userText(Array(most.reason.utf8)))
+    },
     FindingRule(
         code: "certificate-expired", severity: .critical,
-        meaning: "The TLS certificate has expired, so clients that verify it cannot connect.", nextStep: renewal
+        meaning: "The TLS certificate has expired, so clients that verify it cannot connect.",
+        nextStep: "replace tls-cert-file and tls-key-file. If a2 cluster made them, renew them without verifying the "
+            + "node: a2 cluster rotate certificates --insecure"
     ) { facts in
         guard let left = facts.readings.certificate?.secondsLeft, left <= 0 else { return [] }
         return [Observation(evidence: "its TLS certificate has expired", ageMilliseconds: Int64(-left) * 1000)]
@@ -42,8 +94,10 @@ let clientRules: [FindingRule] = [
     FindingRule(
         code: "commands-failing", severity: .critical,
         meaning: "At least 20 commands of applications have failed in the last ten seconds, and 5% of all. Below 50% "
-            + "this is a warning. MOVED, ASK, NOSCRIPT, BUSYGROUP and LOADING do not count.",
-        nextStep: "unless another finding explains the error, correct that client; INFO commandstats has all counts",
+            + "this is a warning. For a quiet application, five that are half of all give a notice. "
+            + "MOVED, ASK, NOSCRIPT, BUSYGROUP and LOADING do not count.",
+        nextStep:
+            "unless another finding explains the error, correct that client; see all errors: a2 console @NODE INFO errorstats",
         check: failingCommands),
     FindingRule(
         code: "writes-uncertain", severity: .notice, timing: .lingering(seconds: 20),
@@ -53,20 +107,21 @@ let clientRules: [FindingRule] = [
     FindingRule(
         code: "script-slow", severity: .warning,
         meaning: "A script has run for more than a second, and the commands for its partitions wait.",
-        nextStep: "SCRIPT KILL or FUNCTION KILL on that node ends it and rolls it back", check: slowScript),
+        nextStep: "end it, which rolls its writes back: a2 console @NODE SCRIPT KILL", check: slowScript),
     FindingRule(
         code: "loop-stalled", severity: .critical, timing: .after(seconds: 1),
         meaning: "A thread has not served its clients for two seconds.",
-        nextStep: "look for the command with :slow, and check for swapping and a lack of CPU"
+        nextStep: "check for swapping and a lack of CPU, and look for a slow command: a2 console :slow"
     ) { .when($0.readings.hasStalledLoop, "a thread does not serve its clients") },
     FindingRule(
         code: "latency-high", severity: .warning,
         meaning: "Three or more commands of over 25 ms each have together taken a fifth of the last ten seconds.",
-        nextStep: "see :slow, and replace those commands by ones that work in parts, such as SCAN", check: highLatency),
+        nextStep: "replace those commands by ones that work in parts, such as SCAN; see them: a2 console :slow",
+        check: highLatency),
     FindingRule(
         code: "overloaded", severity: .warning, timing: .after(seconds: 3),
         meaning: "The threads that serve clients were busy for 95% of the last ten seconds, so requests queue.",
-        nextStep: "see :clients --by rate; raise threads, or send clients to other nodes"
+        nextStep: "raise threads, or send clients to other nodes; see the busiest: a2 console :clients --by rate"
     ) { facts in
         let capacity = Int(facts.recent.milliseconds) * 1000 * facts.node.identity.loopCount
         let used = facts.recent[.loopCPUMicroseconds]
@@ -74,9 +129,38 @@ let clientRules: [FindingRule] = [
             capacity > 0 && used > capacity / 20 * 19, "its threads are \(percentText(used, of: capacity)) busy")
     },
     FindingRule(
+        code: "clients-waiting", severity: .warning,
+        meaning: "A request has waited for three seconds, or one in a hundred has waited for half a second in four of "
+            + "the last ten seconds. From ten seconds on this is critical. A wait that the client asks for, as with BLPOP, "
+            + "does not count.",
+        nextStep: "the finding names what they wait for, and the command that ends or explains it",
+        check: waitingClients),
+    FindingRule(
+        code: "cache-thrashing", severity: .warning, timing: .after(seconds: 3),
+        meaning: "The node evicts keys, and at least 80% of 200 or more reads in the last ten seconds have missed.",
+        nextStep: "raise maxmemory, or cache less; see what fills it: a2 console :memory"
+    ) { facts in
+        let misses = facts.recent[.misses]
+        let reads = misses &+ facts.recent[.hits]
+        return .when(
+            facts.recent[.evictions] > 0 && reads >= 200 && misses >= reads / 5 * 4,
+            "\(percentText(misses, of: reads)) of its reads miss, and it has evicted "
+                + "\(countText(facts.recent[.evictions], "key")) \(facts.recentText)")
+    },
+    FindingRule(
+        code: "data-flushed", severity: .notice, isShared: true,
+        meaning: "In the last ten minutes, FLUSHALL or FLUSHDB has removed keys that the log can restore.",
+        nextStep: "if that was a mistake, preview its undo, which changes nothing: a2 undo"
+    ) { facts in
+        guard facts.disk.isDurable, let flushed = facts.node.health.flushMilliseconds.withLock({ $0 }),
+            case let age = facts.steadyMilliseconds - flushed, age < 600_000
+        else { return [] }
+        return [Observation(evidence: "a client has run FLUSHALL or FLUSHDB", ageMilliseconds: age)]
+    },
+    FindingRule(
         code: "hot-key", severity: .notice,
         meaning: "One key has half of all uses, and at least 200 a second. Its commands cannot run in parallel.",
-        nextStep: "see :hot; split the key, or cache it in the clients with CLIENT TRACKING"
+        nextStep: "split the key, or cache it in the clients with CLIENT TRACKING; see its uses: a2 console :hot"
     ) { facts in
         let (keys, uses, milliseconds) = facts.node.statistics.hotKeys.hottest(nowMilliseconds: facts.unixMilliseconds)
         let length = Int(max(milliseconds, 5000))
@@ -87,7 +171,7 @@ let clientRules: [FindingRule] = [
     FindingRule(
         code: "big-key", severity: .notice,
         meaning: "One key outside the strong keyspaces has a quarter of the node's data, and at least 4 MB.",
-        nextStep: "see :memory; trim or split the key"
+        nextStep: "trim or split the key; see what else fills the memory: a2 console :memory"
     ) { facts in
         let total = facts.node.memory.dataBytes
         guard let key = facts.node.health.bigKeys.dominant(dataBytes: total) else { return [] }
@@ -96,7 +180,11 @@ let clientRules: [FindingRule] = [
     },
 ]
 
-private let renewal = "replace tls-cert-file and tls-key-file; the node loads them within ten seconds"
+private let renewal =
+    "replace tls-cert-file and tls-key-file. If a2 cluster made them, and clients can get a new CA within a day: "
+    + "a2 cluster rotate certificates"
+private let clientsAdvice =
+    "raise maxclients, or set timeout to close idle clients; first look for a leak: a2 console :clients --by idle"
 
 private func databaseText(_ database: Int) -> String { database == 0 ? "" : ", in database \(database)" }
 
@@ -115,8 +203,7 @@ private func refusedConnections(_ facts: HealthFacts) -> [Observation] {
     guard facts.readings.connectedClients >= limit else {
         return refused.map { [Observation(evidence: $0, nextStep: refusals.first?.value.reason)] } ?? []
     }
-    let source = facts.readings.clientHosts.first.map { ", \($1) from \($0.text)" } ?? ""
-    let evidence = "it has all \(limit) clients that maxclients allows\(source)"
+    let evidence = "it has all \(limit) clients that maxclients allows\(facts.busiestHost)"
     return [Observation(evidence: evidence + (refused.map { "; " + $0 } ?? ""))]
 }
 
@@ -124,7 +211,8 @@ private func refusedConnections(_ facts: HealthFacts) -> [Observation] {
 private func failingCommands(_ facts: HealthFacts) -> [Observation] {
     let failures = facts.recent.failures
     let total = facts.recent[.commands] + facts.recent[.forwardedRequests]
-    guard failures.total >= max(20, total / 20), let (most, count) = failures.first else { return [] }
+    let isFrequent = failures.total >= max(20, total / 20)
+    guard isFrequent || failures.total >= max(5, total / 2), let (most, count) = failures.first else { return [] }
     let row = CommandTable.shared.allRows.first { $0.pointee.index == most.row }
     // A script chooses its error, and may put a value there.
     let isOfScript = row?.pointee.flags.contains(.runsScript) == true
@@ -132,7 +220,10 @@ private func failingCommands(_ facts: HealthFacts) -> [Observation] {
         "\(percentText(failures.total, of: total)) of its commands fail: \(count) "
         + (isOfScript ? "errors" : Array(most.code.prefix(32)).text) + " \(facts.recentText)"
         + (row.map { " for " + $0.pointee.fullName.uppercased() } ?? "") + userText(most.user)
-    return [Observation(evidence: evidence, severity: failures.total * 2 >= total ? .critical : .warning)]
+    return [
+        Observation(
+            evidence: evidence, severity: !isFrequent ? .notice : failures.total * 2 >= total ? .critical : .warning)
+    ]
 }
 
 @Sendable
@@ -144,6 +235,7 @@ private func slowScript(_ facts: HealthFacts) -> [Observation] {
     return [
         Observation(
             evidence: "a \(script.kind)\(userText(script.user)) is still running",
+            nextStep: "end it, which rolls its writes back: " + facts.console("\(script.kind) KILL".uppercased()),
             key: hasKey ? Array(script.words[3].prefix(200)) : nil, ageMilliseconds: age)
     ]
 }
@@ -161,4 +253,49 @@ private func highLatency(_ facts: HealthFacts) -> [Observation] {
     }
     let example = slowest.map { ", \($0.commandName) from \($0.clientAddress.text) took \($0.amount / 1000) ms" } ?? ""
     return [Observation(evidence: "\(count) commands took over 25 ms \(facts.recentText)\(example)")]
+}
+
+extension HealthFacts {
+    fileprivate var busiestHost: String { readings.clientHosts.first.map { ", \($1) from \($0.text)" } ?? "" }
+
+    /// What the clients wait for, and what to do about it.
+    fileprivate func explanation(of cause: WaitCause) -> (awaited: String, nextStep: String) {
+        switch cause {
+        case .pause:
+            ("the end of a CLIENT PAUSE", "unless a switch-over needs the pause, end it: " + console("CLIENT UNPAUSE"))
+        case .disk: ("the disk", "check the load of the disk; see its syncs: " + console("INFO persistence"))
+        case .throttle: ("a peer that is behind", "see which peer that is: a2 console :lag")
+        case .script: ("a script", "see the scripts that have taken long: a2 console :slow")
+        case .held: ("a switch of their keys, or slow subscribers", "see what has begun: a2 console :events")
+        case .scan: ("a scan of all keys", "use SCAN instead of KEYS; see who waits: a2 console :clients --blocked")
+        case .tier:
+            ("values in the tier", "raise maxmemory, or use a faster disk; see its reads: " + console("INFO tier"))
+        case .quorum: ("a quorum of the copies", "see which peer is slow: a2 console :lag")
+        case .otherNode:
+            ("the voters of a strong keyspace, or the home of a key", "see which peer is slow: a2 console :lag")
+        case .otherServer: ("the target of MIGRATE", "check that server; see who waits: a2 console :clients")
+        case .execution: ("slow commands", "see them: a2 console :slow")
+        }
+    }
+}
+
+@Sendable
+private func waitingClients(_ facts: HealthFacts) -> [Observation] {
+    if let oldest = facts.readings.oldestWait, oldest.milliseconds >= 3000 {
+        let (awaited, nextStep) = facts.explanation(of: oldest.cause)
+        return [
+            Observation(
+                evidence: "\(countText(oldest.clientCount, "client")) without a reply; the first has waited "
+                    + "\(String(roughMilliseconds: oldest.milliseconds)) for \(awaited)",
+                nextStep: nextStep, severity: oldest.milliseconds >= 10_000 ? .critical : .warning,
+                ageMilliseconds: oldest.milliseconds)
+        ]
+    }
+    let long = facts.recent.longWaits
+    guard facts.recent.slowPeriodCount >= 4, let cause = long.first?.value else { return [] }
+    let (awaited, nextStep) = facts.explanation(of: cause)
+    let share = percentText(long.total, of: Int(clamping: facts.recent.waits.calls))
+    let evidence =
+        "\(long.total) requests (\(share)) waited over \(WaitCause.longMilliseconds) ms \(facts.recentText), for \(awaited)"
+    return [Observation(evidence: evidence, nextStep: nextStep)]
 }

@@ -114,6 +114,7 @@ private func recentConflicts(_ facts: HealthFacts) -> [Observation] {
         return Observation(
             evidence: "at least \(counts.joined(separator: ", ")) in the last hour; see :conflicts",
             subject: "db\(database)",
-            nextStep: adoptCommand(worst.cure), key: worst.row.samples.last?.key)
+            nextStep: "make the keys strong, so that each write waits for a quorum: a2 console "
+                + adoptCommand(worst.cure), key: worst.row.samples.last?.key)
     }
 }

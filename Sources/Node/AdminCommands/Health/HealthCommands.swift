@@ -33,6 +33,8 @@ public struct FindingRule: Sendable {
     /// See `Finding.isShared`.
     var isShared = false
     public let meaning: String
+    /// A shell command comes last, after a colon, and its price before it; see `Finding.remedy`. @NODE stands for the
+    /// node that reports the finding, and PEER for the finding's subject.
     public let nextStep: String
     let check: @Sendable (HealthFacts) -> [Observation]
 
@@ -42,9 +44,12 @@ public struct FindingRule: Sendable {
 
     func findings(_ facts: HealthFacts) -> [Finding] {
         check(facts).map { seen in
+            let usual = nextStep.split(separator: " ").map { word in
+                word == "@NODE" ? ("@" + facts.name).shellWord : word == "PEER" ? seen.subject.shellWord : String(word)
+            }
             var finding = Finding(
                 code, seen.severity ?? severity, node: facts.name, evidence: seen.evidence,
-                nextStep: seen.nextStep ?? nextStep)
+                nextStep: seen.nextStep ?? usual.joined(separator: " "))
             finding.subject = seen.subject
             finding.sinceUnixMilliseconds = facts.unixMilliseconds - seen.ageMilliseconds
             finding.key = seen.key
@@ -55,15 +60,19 @@ public struct FindingRule: Sendable {
 }
 
 extension Node {
+    /// Protected mode refuses the clients of other machines.
+    var refusesRemoteClients: Bool { settings.flag(.protectedMode) && users.standard.admitsAll }
+
     /// Measures the last period, and publishes a report for the peers. Call once a second.
     public func sampleHealth(unixMilliseconds: Int64) {
         let now = process.steadyMilliseconds()
         let latency = statistics.applicationSum
+        let waits = statistics.waitSum
         let totals = activityTotals(latency)
         let failures = statistics.loops.map { $0.takeFailures() }
         health.activity.withLock { activity in
             for ofLoop in failures { activity.open.failures.merge(ofLoop) }
-            activity.closePeriod(totals: totals, latency: latency, nowMilliseconds: now)
+            activity.closePeriod(totals: totals, latency: latency, waits: waits, nowMilliseconds: now)
         }
         let facts = HealthFacts(self, unixMilliseconds: unixMilliseconds)
         let free = (memory: facts.freeMemoryBytes, disk: facts.reclaimableDiskBytes)
@@ -80,7 +89,9 @@ extension Node {
         let forwarded = UInt64(cluster.routing.forwardedRequests.load(ordering: .relaxed))
         let uncertainStrong = UInt64(cluster.keyspaces.uncertainErrors.load(ordering: .relaxed))
         let uncertainSpread = UInt64(cluster.routing.uncertainErrors.load(ordering: .relaxed))
+        let counts = statistics.counts
         return [
+            .hits: counts.keyspaceHits, .misses: counts.keyspaceMisses, .evictions: counts.evictedKeys,
             .commands: commands.calls + commands.rejected, .forwardedRequests: forwarded,
             .connections: readings.connectionsReceived,
             .loopCPUMicroseconds: UInt64(clamping: readings.loopCPUMicroseconds),

@@ -60,6 +60,9 @@ struct HealthFacts {
 
     var recentText: String { "in \(max((recent.milliseconds + 500) / 1000, 1)) s" }
 
+    /// The shell command that runs a command on this node.
+    func console(_ command: String) -> String { "a2 console \(("@" + name).shellWord) \(command)" }
+
     private var figures: [String: Int64] {
         func rate(_ count: Int) -> Int64 { Int64(count) * 1000 / max(recent.milliseconds, 1000) }
         var figures: [String: Int64] = [
@@ -67,9 +70,11 @@ struct HealthFacts {
             "clients": Int64(readings.connectedClients), "memory-mb": Int64(node.memory.dataBytes >> 20),
             "maxmemory-mb": Int64(node.memory.limitBytes >> 20),
         ]
-        if recent.latency.calls > 0 {
-            figures["p99-us"] = Int64(node.statistics.percentile(99, recent.latency).rounded(.up))
+        if recent.waits.calls > 0 {
+            figures["p99-us"] = Int64(node.statistics.percentile(99, recent.waits).rounded(.up))
         }
+        figures[HealthMonitor.startFigure] = node.identity.startMilliseconds
+        figures["protected"] = node.refusesRemoteClients ? 1 : 0
         figures["lag-ms"] = peers.compactMap(\.lagMilliseconds).max()
         figures["disk-free-mb"] = disk.diskSpace.map { Int64($0.freeBytes >> 20) }
         figures[BackupReport.ageFigure] = backup.shipped.map { (steadyMilliseconds - $0.monotonicMilliseconds) / 1000 }

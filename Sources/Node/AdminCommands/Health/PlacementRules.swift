@@ -10,19 +10,19 @@ let placementRules: [FindingRule] = [
     FindingRule(
         code: "no-quorum", severity: .critical, isShared: true,
         meaning: "The node reaches no owner with a quorum for a strong keyspace, so the commands for its keys fail.",
-        nextStep: "bring its voters back; :keyspaces lists them. See: a2 help strong"
+        nextStep: "bring its voters back; see which are down: a2 console :keyspaces"
     ) { facts in
         facts.keyspaces.filter { $0.status != nil && !$0.hasQuorum }
             .observations { _ in "has no quorum" }
     },
     FindingRule(
         code: "keyspace-loading", severity: .warning, meaning: "The node has not opened a strong keyspace yet.",
-        nextStep: "wait; if it lasts, see :events"
+        nextStep: "wait; if it lasts, see the log: a2 console :events"
     ) { facts in facts.keyspaces.filter { $0.status == nil }.observations { _ in "is not open yet" } },
     FindingRule(
         code: "keyspace-damaged", severity: .critical,
         meaning: "The node's files of a strong keyspace are damaged, and it has not repaired them yet.",
-        nextStep: "start the other voters; if none has a good copy, run A2.KEYSPACE RECOVER. See: a2 help strong"
+        nextStep: "start the other voters; if none has a good copy, run A2.KEYSPACE RECOVER; see: a2 help strong"
     ) { facts in
         facts.keyspaces.filter { $0.status?.damage != nil }.observations { "is damaged: \($0.status?.damage ?? "")" }
     },
@@ -41,7 +41,7 @@ let placementRules: [FindingRule] = [
     FindingRule(
         code: .partitionsUnavailable, severity: .critical, isShared: true,
         meaning: "The node reaches no copy of some partitions, so the commands for their keys fail.",
-        nextStep: "start the nodes that :placement shows as down"
+        nextStep: "start the nodes that are down; see which: a2 console :placement"
     ) { facts in
         let count = facts.placement?.unavailableCount ?? 0
         return .when(count > 0, countText(count, "partition") + " without a copy in reach")
@@ -49,7 +49,7 @@ let placementRules: [FindingRule] = [
     FindingRule(
         code: "copies-missing", severity: .warning, isShared: true,
         meaning: "Partitions have fewer live copies in a region than planned.",
-        nextStep: "see :placement, and stop no further node"
+        nextStep: "stop no further node, and see which copies are missing: a2 console :placement"
     ) { facts in
         guard let placement = facts.placement, case let count = placement.shortCount, count > 0 else { return [] }
         let evidence = "\(countText(count, "partition")) short of \(placement.copies) live copies"
@@ -65,7 +65,7 @@ let placementRules: [FindingRule] = [
     },
     FindingRule(
         code: "partitions-moving", severity: .warning, meaning: "The node has partitions to take or to drop.",
-        nextStep: "wait; :placement shows what the moves wait for"
+        nextStep: "wait, and see what the moves wait for: a2 console :placement"
     ) { facts in
         guard let count = facts.placement?.misplacedCount else { return [] }
         if count == 0 { return .when(facts.cluster.isPlanPending, "it is about to follow a new plan") }

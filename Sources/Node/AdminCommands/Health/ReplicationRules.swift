@@ -12,18 +12,22 @@ let replicationRules: [FindingRule] = [
     FindingRule(
         code: .isolated, severity: .critical,
         meaning: "The node has several peers and reaches none. It serves on, and has the only copy of its new writes.",
-        nextStep: "if its peers run, repair the network, and do not remove this node. See: a2 help partition",
+        nextStep: "if its peers run, repair the network, and do not remove this node; see: a2 help partition",
         check: isolation),
     FindingRule(
         code: .nodeUnreachable, severity: .warning, isShared: true,
         meaning: "No node in reach has heard a member for three seconds. It may still serve clients elsewhere.",
-        nextStep: "start that node, or repair the network. If its machine or disk is lost, run a2 cluster replace"
+        nextStep: "start that node, or repair the network. Only if its machine or disk is lost: a2 cluster replace PEER"
     ) { facts in
         facts.peers.filter(facts.isUnreachable).map { peer in
-            var seen = facts.missingLink(with: peer)
-            seen.nextStep =
-                "start \(peer.name), or repair the network. If its machine or disk is lost: a2 cluster replace \(peer.name)"
-            return seen
+            let link = facts.missingLink(with: peer)
+            // A node that has ended itself has usually reported why.
+            let last = facts.node.health.lastReport(of: peer.replica)?.findings.first {
+                $0.severity == .critical && !$0.code.isAboutLinks && !$0.code.isSymptom
+            }
+            return Observation(
+                evidence: link.evidence + (last.map { "; it last reported \($0.code): \($0.evidence)" } ?? ""),
+                subject: peer.name, ageMilliseconds: link.ageMilliseconds)
         }
     },
     FindingRule(
@@ -43,20 +47,36 @@ let replicationRules: [FindingRule] = [
     },
     FindingRule(
         code: "link-tunnelled", severity: .notice,
-        meaning: "Two members reach each other only through a third, which adds latency and a point of failure, "
-            + "or only one of them can dial the other.",
+        meaning: "Two members reach each other only through a third, which adds latency and a point of failure.",
         nextStep: "repair the network between them; the link then returns to the direct path"
     ) { facts in
         facts.peers.compactMap { peer in
-            guard peer.isInTouch, let helper = peer.helper else { return nil }
-            if helper == peer.node {
-                return Observation(
-                    evidence: "it cannot dial \(peer.name), which opens the connections instead", subject: peer.name,
-                    nextStep:
-                        "nothing, if \(peer.name) is behind NAT. Otherwise check its firewall and its option advertise")
-            }
+            guard peer.isInTouch, let helper = peer.helper, helper != peer.node else { return nil }
             let evidence = "it reaches \(peer.name) only through \(facts.name(of: helper))"
             return Observation(evidence: evidence, subject: peer.name)
+        }
+    },
+    FindingRule(
+        code: "peer-port-closed", severity: .notice, isShared: true,
+        meaning: "A member cannot be dialled, and opens the connections itself. Two such members cannot link directly.",
+        nextStep: "nothing, if PEER is behind NAT. Otherwise check its firewall and its option advertise"
+    ) { facts in
+        facts.peers.filter { $0.isInTouch && $0.helper == $0.node }.map {
+            Observation(evidence: "the peer port of \($0.name) is closed at \($0.address)", subject: $0.name)
+        }
+    },
+    FindingRule(
+        code: "link-flapping", severity: .warning,
+        meaning: "The link from a running member has closed three times within a minute, last within 15 seconds.",
+        nextStep: "check the network between them, and any proxy or firewall; see why it closed: a2 console :events"
+    ) { facts in
+        facts.peers.filter(\.isInTouch).compactMap { peer in
+            let ages = facts.node.health.linkLosses(with: peer.replica).map { facts.steadyMilliseconds - $0 }
+            guard case let count = ages.count(where: { $0 < 60_000 }), count >= 3, ages[ages.count - 1] < 15_000 else {
+                return nil
+            }
+            return Observation(
+                evidence: "its link with \(peer.name) has closed \(count) times in a minute", subject: peer.name)
         }
     },
     FindingRule(
@@ -69,9 +89,9 @@ let replicationRules: [FindingRule] = [
     },
     FindingRule(
         code: "catching-up", severity: .warning, meaning: "The node is fetching writes that it has missed.",
-        nextStep: "wait; :lag shows the progress"
+        nextStep: "wait, and see the progress: a2 console :lag"
     ) { facts in
-        let names = facts.peers.filter { $0.incoming == "syncing" && facts.node.parked.isEmpty }.map(\.name)
+        let names = facts.peers.filter { $0.incoming == .syncing && facts.node.parked.isEmpty }.map(\.name)
         return .when(
             !names.isEmpty || facts.cluster.freshness == .behindSinceAbsence,
             "it is catching up with " + (names.isEmpty ? "the other holders" : names.joined(separator: ", ")))
@@ -79,7 +99,8 @@ let replicationRules: [FindingRule] = [
     FindingRule(
         code: "replication-lag", severity: .warning,
         meaning: "The node is five seconds or more behind a peer, so its clients read old values.",
-        nextStep: "check the load and the clocks of both nodes, and the bandwidth between them"
+        nextStep:
+            "check the load and the clocks of both nodes, and the bandwidth between them; see all links: a2 console :lag"
     ) { facts in
         facts.peers.compactMap { peer in
             guard peer.isInTouch, let lag = peer.lagMilliseconds, lag >= 5000 else { return nil }
@@ -91,7 +112,7 @@ let replicationRules: [FindingRule] = [
     FindingRule(
         code: .healthUnknown, severity: .warning, timing: .after(seconds: 10), isShared: true,
         meaning: "A linked member sends no health report, or a tool was not allowed to read one.",
-        nextStep: "ask that node directly, and read its log"
+        nextStep: "see its log: a2 console :events"
     ) { facts in
         // With a full disk this node reads nothing from its peers.
         let silent = facts.peers.filter {
@@ -102,23 +123,37 @@ let replicationRules: [FindingRule] = [
     FindingRule(
         code: "stability-stalled", severity: .warning, timing: .after(seconds: 60), isShared: true,
         meaning: "A member has not confirmed the writes of the last minute, so merge metadata grows on all nodes.",
-        nextStep: "bring that member back, or remove it with a2 cluster remove"
+        nextStep: "bring that member back, or remove it"
     ) { facts in
         guard let slowest = facts.cluster.slowest, facts.cluster.stableUnixMilliseconds > 0 else { return [] }
-        return .when(
-            facts.unixMilliseconds - facts.cluster.stableUnixMilliseconds > 60_000,
-            "merge metadata is kept for \(facts.name(of: slowest))")
+        guard facts.unixMilliseconds - facts.cluster.stableUnixMilliseconds > 60_000 else { return [] }
+        let name = facts.name(of: slowest)
+        return [
+            Observation(
+                evidence: "merge metadata is kept for \(name)",
+                nextStep: "bring \(name) back. If it is gone for good, and its unsent writes with it: "
+                    + "a2 cluster remove \(name.shellWord)")
+        ]
+    },
+    FindingRule(
+        code: "clock-behind", severity: .warning,
+        meaning: "The node's clock is two seconds or more behind those of most members, so its writes lose conflicts.",
+        nextStep: "synchronize the clock of that machine; see Clocks in a2-replication(7)"
+    ) { facts in
+        guard facts.isClockBehind, let lead = facts.clockLeads.map(\.milliseconds).min() else { return [] }
+        return [Observation(evidence: "its clock is \(String(roughMilliseconds: lead)) behind those of its peers")]
     },
     FindingRule(
         code: "clock-ahead", severity: .warning, isShared: true,
         meaning:
             "A member's clock leads by two seconds or more, so its writes win conflicts and its keys expire early.",
-        nextStep: "synchronize the clocks of all nodes. See Clocks in a2-replication(7)"
+        nextStep: "synchronize the clocks of all nodes; see Clocks in a2-replication(7)"
     ) { facts in
-        let leading: [Observation] = facts.peers.compactMap { peer in
-            guard let lead = facts.peerReports[peer.replica]?.clockLeadMilliseconds, lead >= 2000 else { return nil }
-            let evidence = "the clock of \(peer.name) is \(String(roughMilliseconds: lead)) ahead"
-            return Observation(evidence: evidence, subject: peer.name)
+        if facts.isClockBehind { return [] }
+        let leading = facts.clockLeads.map { name, lead in
+            Observation(
+                evidence: "the clock of \(name) is \(String(roughMilliseconds: lead)) ahead of that of \(facts.name)",
+                subject: name)
         }
         if !leading.isEmpty { return leading }
         return .when(
@@ -127,12 +162,12 @@ let replicationRules: [FindingRule] = [
     FindingRule(
         code: "history-forked", severity: .critical, timing: .lingering(seconds: 300),
         meaning: "Two nodes have written under one identity, or a node has lost writes that it had sent.",
-        nextStep: "check that no two nodes share a node-id or a copied data directory; :events names the node"
+        nextStep: "check that no two nodes share a node-id or a copied data directory; see which: a2 console :events"
     ) { .when($0.recent[.forks] > 0, "a peer's writes conflict with its earlier ones") },
     FindingRule(
         code: "other-cluster", severity: .critical, timing: .after(seconds: 12),
         meaning: "The node keeps meeting a node that has founded another cluster. Their data does not merge.",
-        nextStep: "its log names both clusters, and explains how to copy the keys"
+        nextStep: "its log names both clusters, and explains how to copy the keys: a2 console :events"
     ) { .when($0.recent[.clusterConflicts] > 0, "a node with another cluster id contacts it") },
     FindingRule(
         code: "keys-disputed", severity: .critical, timing: .after(seconds: 3),
@@ -145,12 +180,14 @@ let replicationRules: [FindingRule] = [
         code: "keys-diverged", severity: .warning, timing: .lingering(seconds: 600),
         meaning:
             "Keys differed between nodes that had the same writes. They are repaired, unless keys-disputed is reported too.",
-        nextStep: "this is a bug or faulty memory: please send the output of a2 report to the maintainers"
+        nextStep: "this is a bug or faulty memory; send a report to the maintainers: a2 report -o report.tgz"
     ) { .when($0.recent[.divergedKeys] > 0, "it has found " + countText($0.recent[.divergedKeys], "diverged key")) },
     FindingRule(
         code: "settings-differ", severity: .notice, isShared: true,
         meaning: "The nodes differ in their version, or in an option that clients depend on, such as fsync.",
-        nextStep: "unless a change is being rolled out, give all nodes the same value", check: differingSettings),
+        nextStep:
+            "unless a change is being rolled out, give all nodes the same value; see all differences: a2 cluster config diff",
+        check: differingSettings),
 ]
 
 @Sendable
@@ -162,19 +199,32 @@ private func disputedKeys(_ facts: HealthFacts) -> [Observation] {
         Observation(
             evidence:
                 "its copy of \(countText(disputes.keyCount, "key")) differs from that of \(other), and no majority decides",
-            nextStep: "see both values with A2.DISPUTES LIST on \(facts.name). If \(other) has the right ones, run "
-                + "A2.DISPUTES TAKE \(first.node) on \(facts.name)",
+            nextStep:
+                "if \(other) has the right values, run A2.DISPUTES TAKE \(first.node) on \(facts.name); first compare "
+                + "them: " + facts.console("A2.DISPUTES LIST"),
             key: first.tie.key.key)
     ]
 }
 
 extension ClusterReport.Peer {
-    fileprivate var isInTouch: Bool { outgoing == "up" && incoming != "down" && !isSuspected }
+    fileprivate var isInTouch: Bool { outgoing == .up && incoming != .down && !isSuspected }
     fileprivate var isSuspected: Bool { health == PeerCondition.suspect.name || health == PeerCondition.dead.name }
     fileprivate var isDisabled: Bool { reason?.hasPrefix("A2.LINK") == true }
 }
 
 extension HealthFacts {
+    /// The peers whose clocks lead by two seconds or more.
+    fileprivate var clockLeads: [(name: String, milliseconds: Int64)] {
+        peers.compactMap { peer in
+            peerReports[peer.replica].flatMap {
+                $0.clockLeadMilliseconds >= 2000 ? (peer.name, $0.clockLeadMilliseconds) : nil
+            }
+        }
+    }
+
+    /// A majority of all members leads this node. Of two nodes, neither can be blamed.
+    fileprivate var isClockBehind: Bool { clockLeads.count * 2 > peers.count + 1 }
+
     fileprivate func isUnreachable(_ peer: ClusterReport.Peer) -> Bool {
         peer.isSuspected && !peer.isDisabled && node.diskGate == nil && !hadFullDisk(peer)
     }
@@ -192,8 +242,8 @@ extension HealthFacts {
     }
 
     fileprivate func commandsToEnable(_ peers: [ClusterReport.Peer]) -> String? {
-        let commands = peers.filter(\.isDisabled).map { "@\(name) A2.LINK \($0.name) UP" }
-        return commands.isEmpty ? nil : "to end it: " + commands.joined(separator: ", ")
+        let lines = peers.filter(\.isDisabled).map { " -c " + "@\(name) A2.LINK \($0.name) UP".shellWord }
+        return lines.isEmpty ? nil : "to end it: a2 console" + lines.joined()
     }
 
     /// A node with a sick disk or a refused clock looks like a bad network.

@@ -11,7 +11,7 @@ let resourceRules: [FindingRule] = [
     FindingRule(
         code: .notReady, severity: .warning,
         meaning: "The node has not yet loaded its data, joined its cluster and caught up with the reachable peers.",
-        nextStep: "wait; its log shows the progress"
+        nextStep: "wait, and see the progress: a2 console :events"
     ) { facts in
         // The error for clients speaks of Redis.
         if facts.node.isLoading, facts.node.waitingText == nil {
@@ -20,9 +20,16 @@ let resourceRules: [FindingRule] = [
         return facts.node.startupObstacle.map { [Observation(evidence: withoutCode($0))] } ?? []
     },
     FindingRule(
+        code: "directory-lost", severity: .critical,
+        meaning: "The data directory is gone or not writable. The node ends when it needs its next file.",
+        nextStep:
+            "mount it again or restore its permissions, and do not restart the node before that. If its files are "
+            + "lost and it has no peer, save the data in its memory now: a2 snapshot save -o rescue.a2s"
+    ) { facts in facts.disk.directoryFault.map { [Observation(evidence: "its data directory \($0)")] } ?? [] },
+    FindingRule(
         code: .writesRefused, severity: .critical,
         meaning: "The node rejects all writes, because of its clock or its membership.",
-        nextStep: "see its log with :events, and a2-replication(7)"
+        nextStep: "see a2-replication(7), and its log: a2 console :events"
     ) { facts in
         guard let gate = facts.node.writeGate, !gate.text.hasPrefix("LOADING") else { return [] }
         return [Observation(evidence: withoutCode(gate.text))]
@@ -53,7 +60,8 @@ let resourceRules: [FindingRule] = [
         }
         return .when(
             tier.liveBytes >= tier.liveBytesMax / 10 * 9 && (tier.liveBytes > 0 || tier.fileBytesMax == tier.fileBytes),
-            "its tier has \(String(humanBytes: tier.liveBytes)) of \(String(humanBytes: tier.liveBytesMax)) in use")
+            "its tier has \(String(humanBytes: tier.liveBytes)) in use, and room for "
+                + "\(String(humanBytes: max(tier.liveBytesMax - tier.liveBytes, 0))) more")
     },
     FindingRule(
         code: "tier-unsettled", severity: .warning,
@@ -80,7 +88,7 @@ let resourceRules: [FindingRule] = [
     FindingRule(
         code: "evicting-early", severity: .warning,
         meaning: "The node evicts keys for which its peers have room. An eviction deletes a key on every node.",
-        nextStep: "change the limit with CONFIG SET maxmemory, then CONFIG REWRITE"
+        nextStep: "give all nodes the same maxmemory; compare them: a2 cluster config get maxmemory"
     ) { .when(!$0.cluster.evictionWarning.isEmpty, $0.cluster.evictionWarning) },
     FindingRule(
         code: .diskFull, severity: .critical,
@@ -123,7 +131,7 @@ let resourceRules: [FindingRule] = [
     ) { .when($0.disk.damage != nil, $0.disk.damage ?? "") },
     FindingRule(
         code: .snapshotFailed, severity: .warning, meaning: "The last snapshot has failed, so the log keeps growing.",
-        nextStep: "see the cause with :events, then run BGSAVE"
+        nextStep: "remove the cause that :events shows, and try again: a2 console @NODE BGSAVE"
     ) { .when($0.disk.lastSaveFailed, "its last snapshot has failed") },
     FindingRule(
         code: .sourceLost, severity: .critical,
@@ -158,7 +166,7 @@ let resourceRules: [FindingRule] = [
     FindingRule(
         code: "move-cancelled", severity: .warning, isShared: true,
         meaning: "A move from a Redis server was cancelled, so its stale copy rejects the writes of clients.",
-        nextStep: "once no client uses both sides, REPLICAOF NO ONE opens the copy"
+        nextStep: "once no client uses both sides, open the copy: a2 console REPLICAOF NO ONE"
     ) { facts in
         let all = 0..<facts.node.configuration.selectableCount
         let closed = all.filter(facts.node.cluster.source.isClosed).map { "\($0)" }
@@ -183,7 +191,8 @@ let resourceRules: [FindingRule] = [
     },
 ]
 
-private let memoryAdvice = "see what fills it with :memory; raise maxmemory, choose a maxmemory-policy, or delete keys"
+private let memoryAdvice =
+    "raise maxmemory, choose a maxmemory-policy, or delete keys; see what fills it: a2 console :memory"
 private let diskAdvice = "free space in the file system of its data directory, enlarge it, or delete keys"
 
 private func withoutCode(_ error: String) -> String { String(error.drop { $0 != " " }.dropFirst()) }

@@ -13,7 +13,7 @@ import Synchronization
 let metricsCommands: [Command] = [
     Command(
         name: "A2.METRICS", arity: 1, impact: .reads,
-        flags: [.loading, .stale, .walks, .allowBusy, .skipMonitor, .relayable],
+        flags: [.loading, .stale, .walks, .allowBusy, .skipMonitor, .relayable, .monitors],
         summary: "Reports this node's metrics in the Prometheus text format, as /metrics does.", since: "0.9.0",
         group: "a2",
         categories: "@dangerous"
@@ -25,7 +25,7 @@ let metricsCommands: [Command] = [
     },
     Command(
         name: "A2.READY", arity: 1, impact: .reads,
-        flags: [.loading, .stale, .fast, .allowBusy, .skipMonitor, .relayable],
+        flags: [.loading, .stale, .fast, .allowBusy, .skipMonitor, .relayable, .monitors],
         summary: "Replies OK if this node is ready for clients, otherwise with an error that gives the reason.",
         since: "0.9.0",
         group: "a2",
@@ -148,26 +148,37 @@ private struct Metrics {
         addLatencies(node)
     }
 
-    /// The node counts in powers of two of its own ticks. Prometheus can only add up histograms with the same bounds,
-    /// so a bucket that contains a bound is divided in proportion.
     private mutating func addLatencies(_ node: Node) {
         let name = "a2_command_duration_seconds"
-        let bounds: [Int64] = [1, 4, 16, 64, 250, 1000, 4000, 16_000, 64_000, 256_000, 1_024_000, .max]
         text += "# HELP \(name) Execution time of calls.\n# TYPE \(name) histogram\n"
         for row in CommandTable.shared.allRows {
             let sum = node.statistics.sum(of: row.pointee)
-            guard sum.calls > 0 else { continue }
-            let buckets = node.statistics.nanosecondBuckets(sum)
-            let counts = bounds.map { bound in
-                buckets.reduce(0) { count, bucket in
-                    let share = min(max(Double(bound) * 2000 / Double(bucket.upTo) - 1, 0), 1)
-                    return count + Int((Double(bucket.count) * share).rounded())
-                }
-            }
-            addHistogram(
-                name, labels: [("cmd", row.pointee.fullName)], boundsMicroseconds: bounds, counts: counts,
-                sumMicroseconds: Int64(node.statistics.tickRate.microseconds(sum.ticks)))
+            if sum.calls > 0 { addDurations(name, labels: [("cmd", row.pointee.fullName)], sum, node) }
         }
+        let waits = "a2_client_wait_seconds"
+        text += "# HELP \(waits) Time from the arrival of a request to its reply.\n# TYPE \(waits) histogram\n"
+        addDurations(waits, labels: [], node.statistics.waitSum, node)
+        add(
+            "a2_oldest_wait_seconds", "Age of the oldest request without a reply.",
+            Double(node.process.readings().oldestWait?.milliseconds ?? 0) / 1000)
+    }
+
+    /// The node counts in powers of two of its own ticks. Prometheus can only add up histograms with the same bounds,
+    /// so a bucket that contains a bound is divided in proportion.
+    private mutating func addDurations(
+        _ name: String, labels: [(String, String)], _ sum: LoopStatistics.Row, _ node: Node
+    ) {
+        let bounds: [Int64] = [1, 4, 16, 64, 250, 1000, 4000, 16_000, 64_000, 256_000, 1_024_000, .max]
+        let buckets = node.statistics.nanosecondBuckets(sum)
+        let counts = bounds.map { bound in
+            buckets.reduce(0) { count, bucket in
+                let share = min(max(Double(bound) * 2000 / Double(bucket.upTo) - 1, 0), 1)
+                return count + Int((Double(bucket.count) * share).rounded())
+            }
+        }
+        addHistogram(
+            name, labels: labels, boundsMicroseconds: bounds, counts: counts,
+            sumMicroseconds: Int64(clamping: node.statistics.tickRate.microseconds(sum.ticks)))
     }
 
     /// Those of the peers too, because a node in trouble may not be scraped.

@@ -90,6 +90,8 @@ extension Invocation {
             // An unknown name may be a password in the wrong place.
             let shown = node.users[name.array] == nil ? "(unknown)" : name.string
             node.users.audit.addFailedLogin(user: shown, session, nowMilliseconds: nowMilliseconds)
+            let failure = ConnectionFailure(reason: shown, address: session.address.text)
+            node.health.activity.withLock { $0.open.failedLogins.add(failure) }
             throw .wrongPassword
         }
         let node = node

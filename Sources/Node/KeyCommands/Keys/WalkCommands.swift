@@ -305,6 +305,7 @@ private final class FlushWalk: Walk {
     /// client finds them gone on the node that it asks next. The full sync of a followed Redis would not restore them.
     private let indexingNode: Node?
     private var hasFlushedKeys = false
+    private var hasRemovedAny = false
 
     init(databases: Range<Int>, _ call: borrowing Invocation) {
         self.databases = databases
@@ -319,11 +320,18 @@ private final class FlushWalk: Walk {
             partition = nil
             return
         }
+        if databases.contains(where: { visit.keyCount(database: $0) > 0 }) { hasRemovedAny = true }
         visit.flush(databases)
         advance()
         hasFlushedKeys = partition == nil
         if hasFlushedKeys, indexingNode != nil { partition = StoredIndexes.partition }
     }
 
-    override func finish(_ call: inout Invocation) { call.reply.ok() }
+    override func finish(_ call: inout Invocation) {
+        if hasRemovedAny, !call.replaysPrimary {
+            let now = call.node.process.steadyMilliseconds()
+            call.node.health.flushMilliseconds.withLock { $0 = now }
+        }
+        call.reply.ok()
+    }
 }

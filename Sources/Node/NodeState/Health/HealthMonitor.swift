@@ -16,10 +16,16 @@ public final class HealthMonitor: Sendable {
     public let history = Guarded(FindingHistory())
     public let bigKeys = BigKeys()
     public let conflicts = ConflictLog()
+    /// When a client's FLUSHALL or FLUSHDB last removed keys here, on the monotonic clock.
+    public let flushMilliseconds = Guarded<Int64?>(nil)
+    /// By peer, when its link has closed during its present run, on the monotonic clock.
+    private let losses = Guarded<[Replica: [Int64]]>([:])
     /// The report for the peers, and how many there have been.
     private let own = Guarded<(health: NodeHealth, number: Int)?>(nil)
     private let peers = Guarded<[Replica: PeerReport]>([:])
 
+    /// The figure that tells the runs of a node apart.
+    public static let startFigure = "started-ms"
     private static let reportAgeMillisecondsMax: Int64 = 15_000
 
     public var latest: (health: NodeHealth, number: Int)? { own.withLock { $0 } }
@@ -30,10 +36,21 @@ public final class HealthMonitor: Sendable {
         let report = PeerReport(
             health: health, expiryMilliseconds: nowMilliseconds + Self.reportAgeMillisecondsMax,
             clockLeadMilliseconds: health.unixMilliseconds - unixMilliseconds)
-        peers.withLock { $0[peer] = report }
+        let former = peers.withLock { $0.updateValue(report, forKey: peer) }
+        // A restart closes the link too. Release 0.10 does not say when it started.
+        let start = health.figures[Self.startFigure]
+        if start == nil || start != former?.health.figures[Self.startFigure] { losses.withLock { $0[peer] = nil } }
     }
 
-    public func noteLinkClosed(from peer: Replica) { peers.withLock { $0[peer]?.expiryMilliseconds = .min } }
+    public func noteLinkClosed(from peer: Replica, nowMilliseconds now: Int64) {
+        let hadReport = peers.withLock { peers in
+            defer { peers[peer]?.expiryMilliseconds = .min }
+            return (peers[peer]?.expiryMilliseconds ?? .min) > .min
+        }
+        if hadReport { losses.withLock { $0[peer] = ($0[peer] ?? []).suffix(99) + [now] } }
+    }
+
+    public func linkLosses(with peer: Replica) -> [Int64] { losses.withLock { $0[peer] ?? [] } }
 
     /// However old it is, because it may explain why the peer has fallen silent.
     public func lastReport(of peer: Replica) -> NodeHealth? { peers.withLock { $0[peer]?.health } }

@@ -9,7 +9,7 @@ public struct CommandFailure: Equatable, Sendable {
     public let user: [UInt8]?
 }
 
-/// A connection that ended before its first command.
+/// A connection that the node has refused or closed, or a login that has failed.
 public struct ConnectionFailure: Equatable, Sendable {
     public let reason: String
     public let host: String
@@ -24,6 +24,7 @@ public struct RecentActivity: Sendable {
     public enum Counter: CaseIterable, Sendable {
         case commands, forwardedRequests, connections, loopCPUMicroseconds, writesWithoutMemory, uncertainWrites
         case forks, framesAhead, divergedKeys, clusterConflicts, blockingLoadMicroseconds
+        case hits, misses, evictions
     }
 
     public struct Period: Sendable {
@@ -31,17 +32,29 @@ public struct RecentActivity: Sendable {
         public var counts: [Counter: UInt64] = [:]
         /// The execution times of the commands of applications.
         public var latency = LoopStatistics.Row()
+        /// The waits of their clients, and the long ones by cause.
+        public var waits = LoopStatistics.Row()
+        public var longWaits = FrequentValues<WaitCause>()
+        /// The periods in which at least one wait in a hundred was long.
+        public fileprivate(set) var slowPeriodCount = 0
         public var failures = FrequentValues<CommandFailure>()
         public var refusals = FrequentValues<ConnectionFailure>()
         public var failedHandshakes = FrequentValues<ConnectionFailure>()
+        /// The reason is the user.
+        public var failedLogins = FrequentValues<ConnectionFailure>()
+        public var droppedClients = FrequentValues<ConnectionFailure>()
 
         public subscript(counter: Counter) -> Int { Int(clamping: counts[counter] ?? 0) }
 
         fileprivate mutating func add(_ other: Period) {
             milliseconds += other.milliseconds
             counts.merge(other.counts, uniquingKeysWith: &+)
-            latency.calls &+= other.latency.calls
-            latency.histogram = zip(latency.histogram, other.latency.histogram).map(&+)
+            latency.add(other.latency)
+            waits.add(other.waits)
+            longWaits.merge(other.longWaits)
+            slowPeriodCount += other.slowPeriodCount
+            failedLogins.merge(other.failedLogins)
+            droppedClients.merge(other.droppedClients)
             failures.merge(other.failures)
             refusals.merge(other.refusals)
             failedHandshakes.merge(other.failedHandshakes)
@@ -51,22 +64,40 @@ public struct RecentActivity: Sendable {
     public var open = Period()
     /// Oldest first.
     private var closed: [Period] = []
-    private var start: (milliseconds: Int64, totals: [Counter: UInt64], latency: LoopStatistics.Row)?
+    private var start:
+        (milliseconds: Int64, totals: [Counter: UInt64], latency: LoopStatistics.Row, waits: LoopStatistics.Row)?
 
     private static let periodsMax = 10
 
     public var sum: Period { closed.reduce(into: open) { $0.add($1) } }
 
     /// Call once a second, with the counts since the node started.
-    public mutating func closePeriod(totals: [Counter: UInt64], latency: LoopStatistics.Row, nowMilliseconds now: Int64)
-    {
-        guard let start = exchange(&start, with: (now, totals, latency)) else { return }
-        // CONFIG RESETSTAT resets some of them.
-        func growth(_ current: UInt64, _ former: UInt64) -> UInt64 { current >= former ? current - former : current }
+    public mutating func closePeriod(
+        totals: [Counter: UInt64], latency: LoopStatistics.Row, waits: LoopStatistics.Row, nowMilliseconds now: Int64
+    ) {
+        guard let start = exchange(&start, with: (now, totals, latency, waits)) else { return }
         open.milliseconds = now - start.milliseconds
         open.counts = totals.merging(start.totals, uniquingKeysWith: growth)
-        open.latency.histogram = zip(latency.histogram, start.latency.histogram).map(growth)
-        open.latency.calls = open.latency.histogram.reduce(0, &+)
+        open.latency = latency.growth(since: start.latency)
+        open.waits = waits.growth(since: start.waits)
+        open.slowPeriodCount = open.longWaits.total > open.waits.calls / 100 ? 1 : 0
         closed = closed.suffix(Self.periodsMax - 1) + [exchange(&open, with: Period())]
+    }
+}
+
+/// CONFIG RESETSTAT resets some counters.
+private func growth(_ current: UInt64, _ former: UInt64) -> UInt64 { current >= former ? current - former : current }
+
+extension LoopStatistics.Row {
+    fileprivate mutating func add(_ other: Self) {
+        calls &+= other.calls
+        histogram = zip(histogram, other.histogram).map(&+)
+    }
+
+    fileprivate func growth(since former: Self) -> Self {
+        var row = Self()
+        row.histogram = zip(histogram, former.histogram).map(A2NodeState.growth)
+        row.calls = row.histogram.reduce(0, &+)
+        return row
     }
 }

@@ -1,5 +1,6 @@
 /// The replicator's latest status report, which INFO, ROLE and A2.PEERS read from any event loop.
 import A2Base
+import A2Health
 import A2PeerWire
 
 public struct ClusterReport: Sendable {
@@ -19,9 +20,8 @@ public struct ClusterReport: Sendable {
         public var membership = ""
         /// "alive", "stalled", "stopped", "unreachable from here", "suspect" or "dead".
         public var health = ""
-        /// The state of each link: "up", "connecting", "syncing" or "down".
-        public var outgoing = "down"
-        public var incoming = "down"
+        public var outgoing = LinkState.down
+        public var incoming = LinkState.down
         /// The member through which the outgoing link is tunnelled.
         public var helper: UInt8?
         /// Why this node has no link to it; nil while there is one, and until the first attempt has failed.
@@ -65,16 +65,16 @@ public struct ClusterReport: Sendable {
 
         /// The peer's client address, while it answers.
         public var reachableEntrance: Entrance? {
-            isPresent && !isStalled && outgoing == "up" && (silentMilliseconds ?? .max) < Self.silentMillisecondsMax
+            isPresent && !isStalled && outgoing == .up && (silentMilliseconds ?? .max) < Self.silentMillisecondsMax
                 ? entrance : nil
         }
 
         public var isStalled: Bool { health == "stalled" }
 
-        public var hasAnyLink: Bool { outgoing == "up" || incoming != "down" }
+        public var hasAnyLink: Bool { outgoing == .up || incoming != .down }
 
         /// Both links are up.
-        public var isLinked: Bool { outgoing == "up" && incoming == "up" }
+        public var isLinked: Bool { outgoing == .up && incoming == .up }
     }
 
     /// Whether the node has the writes that the other holders accepted while it was away.

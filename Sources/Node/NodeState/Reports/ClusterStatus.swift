@@ -1,5 +1,6 @@
 /// The state of replication as the peer thread publishes it for the loops.
 import A2Base
+import A2Health
 import Synchronization
 
 public struct ClusterStatus: ~Copyable, Sendable {
@@ -24,7 +25,7 @@ public struct ClusterStatus: ~Copyable, Sendable {
 
     /// The part of the backlog that a peer has not acknowledged, also while there is no link to it.
     public func pendingBytes(of peer: ClusterReport.Peer, backlogEnd end: UInt64) -> UInt64 {
-        if peer.outgoing == "up" || !peer.isPresent { return peer.pendingBytes }
+        if peer.outgoing == .up || !peer.isPresent { return peer.pendingBytes }
         return peer.bytes(after: acknowledgements.position(.applied, node: peer.node) ?? 0, backlogEnd: end)
     }
 

@@ -22,6 +22,8 @@ public struct PersistenceReport: Sendable {
     /// The damage that the scrubber has found, until a new snapshot has replaced it.
     public var damage: String?
     /// The space of the file system that holds the log; nil until it was measured.
+    /// The data directory "is gone" or "is not writable".
+    public var directoryFault: String?
     public var diskSpace: DiskSpace?
 
     public var isSaving = false

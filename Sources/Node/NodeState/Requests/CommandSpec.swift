@@ -86,6 +86,10 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let ignoresValues = CommandFlags(rawValue: 1 << 55)
     /// A call may be recorded in the `AuditLog`. This flag follows from the row's `CommandImpact`.
     public static let audited = CommandFlags(rawValue: 1 << 58)
+    /// Applications send it, as opposed to consoles and exporters. It follows from the row, and is never stated.
+    public static let ofApplications = CommandFlags(rawValue: 1 << 59)
+    /// Load balancers and exporters send it, although it is in no administrative group.
+    public static let monitors = CommandFlags(rawValue: 1 << 60)
 
     public static let managesSystemKeys: CommandFlags = [.managesScripts, .managesUsers, .managesIndexes]
 
@@ -274,7 +278,9 @@ public struct CommandSpec: Sendable {
             let impact = impact ?? (isPureContainer ? .writes : CommandImpact(implying: flags, hasKeys: !keys.isEmpty))
         else { preconditionFailure("the row \(name) has to state its impact") }
         self.impact = impact
-        self.flags = impact.isAudited ? flags.union(.audited) : flags
+        let isOfOperators = !flags.isDisjoint(with: [.admin, .monitors]) || group.description == "server"
+        self.flags = flags.union(impact.isAudited ? .audited : [])
+            .union(flags.contains(.write) || !isOfOperators ? .ofApplications : [])
         self.keys = keys
         hasKeys = !keys.isEmpty
         let isQuota = group.description == "quota"

@@ -4,7 +4,8 @@ import A2Base
 import Synchronization
 
 public final class LoopStatistics: Sendable {
-    /// Per row: calls, ticks, rejected, failed, and a histogram of durations by powers of two of ticks.
+    /// Per row: calls, ticks, rejected, failed, and a histogram of durations by powers of two of ticks. A last row
+    /// has the waits of clients.
     private nonisolated(unsafe) let rows: UnsafeMutablePointer<Atomic<UInt64>>
     private let rowCount: Int
     /// Error replies by code ("ERR", "WRONGTYPE" …); rare, so a lock-free list is not worth it.
@@ -25,12 +26,12 @@ public final class LoopStatistics: Sendable {
 
     public init(rowCount: Int) {
         self.rowCount = rowCount
-        rows = .allocate(capacity: rowCount * Self.wordsPerRow)
-        for index in 0..<rowCount * Self.wordsPerRow { (rows + index).initialize(to: Atomic(0)) }
+        rows = .allocate(capacity: (rowCount + 1) * Self.wordsPerRow)
+        for index in 0..<(rowCount + 1) * Self.wordsPerRow { (rows + index).initialize(to: Atomic(0)) }
     }
 
     deinit {
-        rows.deinitialize(count: rowCount * Self.wordsPerRow)
+        rows.deinitialize(count: (rowCount + 1) * Self.wordsPerRow)
         rows.deallocate()
     }
 
@@ -48,6 +49,17 @@ public final class LoopStatistics: Sendable {
         bump(first &+ 4 &+ min(64 &- ticks.leadingZeroBitCount, Self.histogramBuckets &- 1), 1)
     }
 
+    @inline(__always)
+    public func countWaits(_ count: Int, ticks: UInt64) {
+        let first = rowCount &* Self.wordsPerRow
+        let count = UInt64(truncatingIfNeeded: count)
+        bump(first, count)
+        bump(first &+ 1, ticks &* count)
+        bump(first &+ 4 &+ min(64 &- ticks.leadingZeroBitCount, Self.histogramBuckets &- 1), count)
+    }
+
+    func addWaits(to sum: inout Row) { add(rowCount, to: &sum) }
+
     public func countRejected(_ row: Int) { bump(row * Self.wordsPerRow + 2, 1) }
 
     public func countFailure(_ row: Int) { bump(row * Self.wordsPerRow + 3, 1) }
@@ -64,7 +76,9 @@ public final class LoopStatistics: Sendable {
             if errors.count < 128 { errors.append((code, 1)) }
             return code
         }
-        guard command?.pointee.isOfApplications != false, !Self.routineCodes.contains(code) else { return }
+        guard command?.pointee.flags.contains(.ofApplications) != false, !Self.routineCodes.contains(code) else {
+            return
+        }
         // A forwarded request does not name a user who may do everything.
         let name = user === User.unrestricted ? nil : user?.name
         let failure = CommandFailure(code: code, row: command?.pointee.index, user: name)
@@ -116,7 +130,7 @@ public final class LoopStatistics: Sendable {
 
     /// CONFIG RESETSTAT. A counter that its owner is updating concurrently may survive the reset.
     public func reset() {
-        for index in 0..<rowCount * Self.wordsPerRow { rows[index].store(0, ordering: .relaxed) }
+        for index in 0..<(rowCount + 1) * Self.wordsPerRow { rows[index].store(0, ordering: .relaxed) }
         errors.withLock { $0.removeAll() }
         baseline.values = published.values
     }

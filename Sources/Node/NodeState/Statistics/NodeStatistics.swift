@@ -36,7 +36,9 @@ public struct NodeStatistics: ~Copyable, Sendable {
     private let applicationRows: [Int]
 
     init(_ loops: [LoopStatistics], _ tickRate: TickRate, _ commands: CommandTable) {
-        applicationRows = commands.commands.flatMap { [$0] + $0.subcommands }.filter(\.isOfApplications).map(\.index)
+        applicationRows = commands.commands.flatMap { [$0] + $0.subcommands }.filter {
+            $0.flags.contains(.ofApplications)
+        }.map(\.index)
         threads = Guarded(loops)
         self.tickRate = tickRate
     }
@@ -125,6 +127,13 @@ public struct NodeStatistics: ~Copyable, Sendable {
         return sum
     }
 
+    /// The times from the arrival of their requests to the replies; see `WaitCause`.
+    public var waitSum: LoopStatistics.Row {
+        var sum = LoopStatistics.Row()
+        for loop in loops { loop.addWaits(to: &sum) }
+        return sum
+    }
+
     /// The nonempty buckets of a histogram, not cumulative. Each reaches from half of its bound to its bound.
     public func nanosecondBuckets(_ sum: LoopStatistics.Row) -> [(upTo: UInt64, count: UInt64)] {
         sum.histogram.enumerated().filter { $0.element > 0 }.map {
@@ -169,13 +178,5 @@ public struct NodeStatistics: ~Copyable, Sendable {
             if cumulated >= wanted { return limit }
         }
         return 0
-    }
-}
-
-extension CommandSpec {
-    var isOfApplications: Bool {
-        let isOfOperators = flags.contains(.admin) || ByteView(group) == ByteView("server")
-        let isProbe = ByteView(name) == ByteView("A2.METRICS") || ByteView(name) == ByteView("A2.READY")
-        return flags.contains(.write) || !isOfOperators && !isProbe
     }
 }

@@ -12,7 +12,7 @@ struct Acceptor {
     private var listeners: [Int32]
     /// The system had no descriptor for a connection.
     private var isPaused = false
-    private var refusals = LogLimiter(intervalMilliseconds: 10_000)
+    private let sockets: ClientSockets
     private var failures = LogLimiter(intervalMilliseconds: 10_000)
 
     /// Poller tokens from here on are those of the listeners.
@@ -22,9 +22,10 @@ struct Acceptor {
     /// Allowed beyond maxclients, so that a liveness probe does not restart a node for being full.
     private static let probesMax = 8
 
-    init(_ shared: ProcessState, loopIndex: Int, listeners: [Int32]) {
-        self.shared = shared
-        self.loopIndex = loopIndex
+    init(_ sockets: ClientSockets, listeners: [Int32]) {
+        self.sockets = sockets
+        shared = sockets.shared
+        loopIndex = sockets.index
         self.listeners = listeners
     }
 
@@ -55,11 +56,6 @@ struct Acceptor {
 
     mutating func tick(_ poller: borrowing Poller, nowMilliseconds: Int64) {
         resume(poller)
-        let refused = refusals.due(nowMilliseconds: nowMilliseconds)
-        if refused > 0 {
-            shared.logger.warning(
-                "more connections refused", ["count": .number(refused), "hint": "see the last refusal for the reason"])
-        }
         let failed = failures.due(nowMilliseconds: nowMilliseconds)
         if failed > 0 {
             shared.logger.error(
@@ -68,8 +64,9 @@ struct Acceptor {
         }
     }
 
-    /// `adopt` gets the descriptor and the client id of each connection that stays on this loop.
-    mutating func accept(_ token: UInt64, _ poller: borrowing Poller, adopt: (Int32, UInt64) -> Void) {
+    /// `adopt` gets the descriptor and the client id of each connection that stays on this loop, and whether it has a
+    /// `ReservedPlace`.
+    mutating func accept(_ token: UInt64, _ poller: borrowing Poller, adopt: (Int32, UInt64, Bool) -> Void) {
         // The event may be older than `replace`.
         guard token - Self.firstToken < listeners.count else { return }
         let listener = listeners[Int(token - Self.firstToken)]
@@ -97,19 +94,22 @@ struct Acceptor {
                         speaksGRPC
                         ? HTTP2Session.refusal(reason: ByteView(refusal.reason)) : ByteView(refusal.reply).array
                     _ = reply.withView { Socket.send(descriptor, $0) }
-                    reportRefusal(refusal.reason, descriptor, limits)
+                    sockets.warnings.noteRefused(
+                        refusal.reason, address: Socket.peerAddress(descriptor), clientsMax: limits.clientsMax,
+                        isFinding: !shared.isDraining.load(ordering: .relaxed))
                 }
                 Socket.close(descriptor)
                 continue
             }
-            shared.clientCount.add(1, ordering: .relaxed)
+            let isBeyondLimit = shared.clientCount.add(1, ordering: .relaxed).newValue > limits.clientsMax
+            let isInReserve = isBeyondLimit && hasReserve(descriptor, limits)
             let client = shared.nextClient.add(1, ordering: .relaxed).oldValue
             let target = leastLoadedLoop()
             if target == loopIndex {
-                adopt(descriptor, client)
+                adopt(descriptor, client, isInReserve)
             } else {
                 shared.counters[target].clients.add(1, ordering: .relaxed)
-                shared.mailboxes[target].post(.adopt(descriptor: descriptor, client: client))
+                shared.mailboxes[target].post(.adopt(descriptor: descriptor, client: client, isInReserve: isInReserve))
             }
         }
     }
@@ -118,7 +118,8 @@ struct Acceptor {
         reply: StaticString, reason: StaticString
     )? {
         if limits.httpPort != 0, Socket.localPort(descriptor) == limits.httpPort {
-            let hasRoom = shared.clientCount.load(ordering: .relaxed) < limits.clientsMax + Self.probesMax
+            let countMax = limits.clientsMax + ReservedPlace.countMax + Self.probesMax
+            let hasRoom = shared.clientCount.load(ordering: .relaxed) < countMax
             if hasRoom, !shared.isDraining.load(ordering: .relaxed) { return nil }
             return (
                 "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n",
@@ -128,16 +129,20 @@ struct Acceptor {
         if shared.isDraining.load(ordering: .relaxed) {
             return ("-ERR Server is shutting down\r\n", "the server is shutting down")
         }
-        if shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax {
-            return (
-                "-ERR max number of clients reached\r\n",
-                "maxclients is reached: raise it, or set timeout to close idle clients"
-            )
+        let excess = shared.clientCount.load(ordering: .relaxed) - limits.clientsMax
+        if excess >= 0, excess >= ReservedPlace.countMax || !hasReserve(descriptor, limits) {
+            return ("-ERR max number of clients reached\r\n", ReservedPlace.reason)
         }
         if limits.isProtected, shared.node.users.standard.admitsAll, !Socket.peerIsLoopback(descriptor) {
             return (protectedText, "protected mode is on and no password is set: set password-file")
         }
         return nil
+    }
+
+    /// Only the ports for RESP have one.
+    private func hasReserve(_ descriptor: Int32, _ limits: ConnectionLimits) -> Bool {
+        let port = Int(Socket.localPort(descriptor))
+        return port <= 0 || ![limits.httpPort, limits.grpcPort, limits.sentinelPort].contains(port)
     }
 
     private func leastLoadedLoop() -> Int {
@@ -149,22 +154,6 @@ struct Acceptor {
             best = candidate
         }
         return best
-    }
-
-    /// `reason` is the short form of the error that the client got.
-    private mutating func reportRefusal(_ reason: StaticString, _ descriptor: Int32, _ limits: ConnectionLimits) {
-        if !shared.isDraining.load(ordering: .relaxed) {
-            let failure = ConnectionFailure(reason: "\(reason)", address: Socket.peerAddress(descriptor))
-            shared.node.health.activity.withLock { $0.open.refusals.add(failure) }
-        }
-        guard let suppressed = refusals.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
-        shared.logger.warning(
-            "connection refused",
-            [
-                "reason": "\(reason)", "address": .text(Socket.peerAddress(descriptor)),
-                "maxclients": .number(limits.clientsMax), "refused-before": .number(suppressed),
-                "hint": "raise maxclients, or set password-file if the reason is protected mode",
-            ])
     }
 
     private mutating func reportFailure(_ result: Int32) {

@@ -279,7 +279,10 @@ struct Batch: ~Copyable {
         let session = connection.session
         let reply = connection.reply
         let unmeasuredBytesMax = loop.node.statistics.commandLog.unmeasuredBytesMax.load(ordering: .relaxed)
-        let isMeasured = connection.pointee.query.count + connection.pointee.blocks.bytes > unmeasuredBytesMax
+        // Only the measured path never bypasses the slow one, which limits a client with a `ReservedPlace`.
+        let isMeasured =
+            connection.pointee.query.count + connection.pointee.blocks.bytes > unmeasuredBytesMax
+            || connection.pointee.reservedPlace != nil
         let isWatched = isMeasured || loop.isWatched || loop.spread.isActive || connection.pointee.refusal != nil
         let database = session.pointee.database
         if count > 1 {

@@ -1,4 +1,4 @@
-/// Measures the buffer memory of a loop's clients, a tenth of them per tick to spread the cost.
+/// Measures the buffer memory and the waits of a loop's clients, a tenth of them per tick to spread the cost.
 import A2Base
 import A2Commands
 import A2NodeState
@@ -9,6 +9,7 @@ struct ClientCensus {
     private var nextSlot = 0
     private var bytes = 0
     private var hosts = FrequentValues<[UInt8]>()
+    private var oldestWait: OldestWait?
     private var inputBytesMax = 0
     private var outputBytesMax = 0
     /// The previous round's maxima, so that a recent peak is still reported.
@@ -18,11 +19,13 @@ struct ClientCensus {
     private static let ticksPerRound = 10
 
     /// Measures the next connections, and publishes the counters at the end of a round.
-    mutating func step(_ connections: ConnectionTable, _ counters: LoopCounters, countsHosts: Bool) {
+    mutating func step(_ connections: ConnectionTable, _ counters: LoopCounters, _ waits: WaitMeter, countsHosts: Bool)
+    {
         let end = min(nextSlot + connections.slots.count / Self.ticksPerRound + 1, connections.slots.count)
         while nextSlot < end {
             if let connection = connections[nextSlot] {
                 bytes += connection.pointee.memoryBytes
+                if let wait = waits.wait(of: connection) { oldestWait = wait.merged(with: oldestWait) }
                 if countsHosts { hosts.add(Array(connection.session.pointee.host)) }
                 inputBytesMax = max(inputBytesMax, connection.pointee.query.capacity)
                 outputBytesMax = max(outputBytesMax, connection.reply.pointee.outputBytes)
@@ -35,6 +38,8 @@ struct ClientCensus {
         counters.outputBufferBytesMax.store(max(outputBytesMax, lastOutputBytesMax), ordering: .relaxed)
         let counted = exchange(&hosts, with: FrequentValues())
         counters.clientHosts.withLock { $0 = counted }
+        let oldest = oldestWait.take()
+        counters.oldestWait.withLock { $0 = oldest }
         lastInputBytesMax = inputBytesMax
         lastOutputBytesMax = outputBytesMax
         nextSlot = 0

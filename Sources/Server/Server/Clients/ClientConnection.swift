@@ -54,6 +54,9 @@ struct ClientConnection: ~Copyable {
     var lastActiveMilliseconds: Int64
     var lastCommand: Command.Reference?
     var commandCount = 0
+    var unanswered = UnansweredRequests()
+    /// Nil unless the client was admitted beyond maxclients.
+    var reservedPlace: ReservedPlace?
     /// The generation of the keyspaces when they were last asked for their parts of a command.
     var gatheredGeneration: UInt64 = 0
     /// Since when the pending output has exceeded the soft limit; 0 while it does not.

@@ -61,12 +61,18 @@ extension EventLoop {
         case .commands(let clientProtocol):
             executeDecoded(clientProtocol, connection)
             clientProtocol.endRun()
+            // The replies of a call leave through another connection.
+            if !connection.pointee.hasSocket, !connection.pointee.isSuspended {
+                scheduler.waits.noteReplies(to: connection)
+            }
         case .calls(let calls):
             calls.serve(limits: limits, isStopping: scheduler.isStopping) { runner in
                 if runner.slot < 0 { sockets.attach(runner) }
                 execute(runner)
             }
-        case .hosted(let client): executeHosted(client)
+        case .hosted(let client):
+            executeHosted(client)
+            scheduler.waits.ignore(connection)
         }
     }
 

@@ -112,6 +112,7 @@ extension ClientSockets {
 
     @inline(__always)
     private func flush(_ connection: UnsafeMutablePointer<ClientConnection>) {
+        scheduler.waits.noteReplies(to: connection)
         send(connection)
         endRest(connection)
     }

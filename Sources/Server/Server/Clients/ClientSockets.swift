@@ -29,6 +29,8 @@ final class ClientSockets {
     /// Clients in a TLS handshake whose sockets have new events.
     var dueHandshakes: [ClientAddress] = []
     var logins: LoginPool
+    /// Those with a `ReservedPlace`. The tick removes the others.
+    var reservedClients: [ClientAddress] = []
     /// Clients whose protocol has timeouts of its own. Closed ones are removed at the next tick.
     private var timedClients: [ClientAddress] = []
 
@@ -38,9 +40,10 @@ final class ClientSockets {
         self.pump = pump
         node = shared.node
         counters = shared.counters[loopIndex]
-        scheduler = Scheduler(counters)
+        scheduler = Scheduler(
+            counters, waits: WaitMeter(node.statistics.loops[loopIndex], node.statistics.tickRate, node.health))
         limits = shared.limits
-        warnings = ClientWarnings(shared.logger)
+        warnings = ClientWarnings(shared.logger, shared.node.health)
         logins = LoginPool(loopCount: shared.mailboxes.count)
     }
 
@@ -54,7 +57,10 @@ final class ClientSockets {
         limitReplies(of: connection)
     }
 
-    func adopt(_ descriptor: Int32, _ client: UInt64, as user: User? = nil, _ poller: borrowing Poller) {
+    func adopt(
+        _ descriptor: Int32, _ client: UInt64, as user: User? = nil, isInReserve: Bool = false,
+        _ poller: borrowing Poller
+    ) {
         Socket.setNoDelay(descriptor)
         if Socket.peerIsLoopback(descriptor) { Socket.expectNoCongestion(descriptor) }
         if limits.keepAliveSeconds > 0 { Socket.setKeepAlive(descriptor, seconds: limits.keepAliveSeconds) }
@@ -94,6 +100,10 @@ final class ClientSockets {
         {
             connection.pointee.handshake = .awaitsFirstBytes
         }
+        if isInReserve {
+            connection.pointee.reservedPlace = .onTrial
+            reservedClients.append(place)
+        }
         logins.add(connection)
         node.listeners.tracking.addresses.withLock { $0[client] = place }
         counters.clients.store(connections.socketCount, ordering: .relaxed)
@@ -132,8 +142,10 @@ final class ClientSockets {
             if driver.hasTimedOut(at: now), !connection.pointee.isAwaitingSync { scheduler.closeLater(connection) }
         }
         closeOverdueLogins()
+        reviewReservedPlaces()
+        warnings.tick(nowMilliseconds: now)
         let isCrowded = shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax - limits.clientsMax / 10
-        census.step(connections, counters, countsHosts: isCrowded)
+        census.step(connections, counters, scheduler.waits, countsHosts: isCrowded)
     }
 
     private func closeIdle(now: Int64) {

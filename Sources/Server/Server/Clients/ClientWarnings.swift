@@ -8,6 +8,8 @@ import Synchronization
 
 struct ClientWarnings {
     private let logger: Logger
+    private let health: HealthMonitor
+    private var refusals = LogLimiter(intervalMilliseconds: 10_000)
     private var closed = LogLimiter(intervalMilliseconds: 10_000)
     private var logins = LogLimiter(intervalMilliseconds: 60_000)
     private var handshakes = LogLimiter(intervalMilliseconds: 1000)
@@ -15,12 +17,40 @@ struct ClientWarnings {
     private var fullMemory = LogLimiter(intervalMilliseconds: 60_000)
     private var writesRefused: UInt64 = 0
 
-    init(_ logger: Logger) { self.logger = logger }
+    init(_ logger: Logger, _ health: HealthMonitor) {
+        self.logger = logger
+        self.health = health
+    }
+
+    /// `reason` is the short form of the error that the client got.
+    mutating func noteRefused(_ reason: StaticString, address: String, clientsMax: Int, isFinding: Bool = true) {
+        let failure = ConnectionFailure(reason: "\(reason)", address: address)
+        if isFinding { health.activity.withLock { $0.open.refusals.add(failure) } }
+        guard let suppressed = refusals.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        logger.warning(
+            "connection refused",
+            [
+                "reason": "\(reason)", "address": .text(address), "maxclients": .number(clientsMax),
+                "refused-before": .number(suppressed),
+                "hint": "raise maxclients, or set password-file if the reason is protected mode",
+            ])
+    }
+
+    mutating func tick(nowMilliseconds: Int64) {
+        let refused = refusals.due(nowMilliseconds: nowMilliseconds)
+        guard refused > 0 else { return }
+        logger.warning(
+            "more connections refused", ["count": .number(refused), "hint": "see the last refusal for the reason"])
+    }
 
     /// `limit` is nil for the fixed limit of unauthenticated clients.
     mutating func noteClosed(
         _ connection: UnsafeMutablePointer<ClientConnection>, _ reason: StaticString, bytes: Int, limit: Option?
     ) {
+        if let limit {
+            let failure = ConnectionFailure(reason: "\(reason) (\(limit.name))", address: connection.pointee.address)
+            health.activity.withLock { $0.open.droppedClients.add(failure) }
+        }
         guard let suppressed = closed.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
         logger.warning(
             "client closed: \(reason); check that client, or raise the limit",

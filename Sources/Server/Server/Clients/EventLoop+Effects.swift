@@ -25,6 +25,7 @@ extension EventLoop {
         if answersAsSentinel(found, arguments, connection) { return true }
         let command = found.map { CommandTable.shared.resolve($0, arguments) }
         let flags = command?.pointee.flags ?? []
+        guard sockets.admits(command, arguments, connection) else { return true }
         // A listener gets the events of its own command after the reply, and before the next reply.
         let listens = flags.contains(.subscribes) || session.pointee.isSubscribed || session.pointee.tracking != nil
         if listens { deliverClientEvents() }
@@ -120,7 +121,7 @@ extension EventLoop {
         case (.wait(let reason), _):
             // Clients that have given up must not fill maxclients.
             if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
-            scheduler.suspend(connection, for: .admission)
+            scheduler.suspend(connection, for: .admission(reason == .passwordBrake ? nil : causeOfHold))
         case (.gather(let keyspaces), let command?):
             connection.pointee.gatheredGeneration = node.cluster.keyspaces.generation
             routing.remote.gather(command, arguments, in: keyspaces, from: connection.caller)

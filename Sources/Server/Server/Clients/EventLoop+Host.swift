@@ -86,7 +86,8 @@ extension EventLoop {
         applyUserEdits()
         for message in messages {
             switch message {
-            case .adopt(let descriptor, let client): sockets.adopt(descriptor, client, poller)
+            case .adopt(let descriptor, let client, let isInReserve):
+                sockets.adopt(descriptor, client, isInReserve: isInReserve, poller)
             case .adoptReader(let descriptor, let client):
                 sockets.adopt(descriptor, client, as: node.users.replicaReader, poller)
             case .query(let query): answer(query)

@@ -70,7 +70,7 @@ final class EventLoop {
         scheduler = sockets.scheduler
         routing = LoopRouting(sockets)
         caches = ClientCaches(sockets, routing)
-        acceptor = Acceptor(shared, loopIndex: index, listeners: listeners)
+        acceptor = Acceptor(sockets, listeners: listeners)
         monitors = MonitorFeed(shared)
         eviction = ClientEviction(shared, loopIndex: index)
         subscribers = Subscribers(shared.node.listeners.channels, loopIndex: index)
@@ -102,6 +102,7 @@ final class EventLoop {
         while true {
             let count = awaitEvents()
             readClock()
+            scheduler.waits.beginTurn()
             lookAtLog()
             if throttledUntilMilliseconds <= steadyMilliseconds { endThrottling() }
             if spread.beginTurn() { adoptPlacement() }
@@ -136,6 +137,7 @@ final class EventLoop {
             } else {
                 sockets.syncForReplies()
             }
+            scheduler.waits.endTurn()
             if !scheduler.closing.isEmpty { finishClosing() }
             if !sockets.dueHandshakes.isEmpty { sockets.shakeHands() }
             if !sockets.logins.isEmpty { sockets.closeExcessLogins() }
@@ -177,6 +179,13 @@ final class EventLoop {
         if hasTier, node.memory.awaitsTier || node.memory.awaitsSettling { holdsWrites = true }
         sockets.syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed)
         if log.mustHold(node.backlog, nowMilliseconds: executor.context.pointee.nowMilliseconds) { holdsWrites = true }
+    }
+
+    /// Why a command was not admitted at once.
+    var causeOfHold: WaitCause {
+        if shared.pause(steadyMilliseconds) != .off { return .pause }
+        if holdsWrites { return throttledUntilMilliseconds == .max ? .disk : .throttle }
+        return reservations.isEmpty ? .held : .script
     }
 
     private func endThrottling() {
@@ -231,7 +240,7 @@ final class EventLoop {
             if event.token < SourceDestination.firstToken { return routing.links.note(event) }
             if event.token < Acceptor.firstToken { return routing.source.note(event) }
             if event.token == Self.mailboxToken { return readMailbox() }
-            return acceptor.accept(event.token, poller) { sockets.adopt($0, $1, poller) }
+            return acceptor.accept(event.token, poller) { sockets.adopt($0, $1, isInReserve: $2, poller) }
         }
         guard let slot = connections.slot(of: event.token), let connection = connections[slot] else { return }
         if event.isClosed {

@@ -12,6 +12,7 @@ final class Scheduler {
     var isStopping = false
     /// No scan in progress can advance, as while writes are held.
     var areWalksHeld = false
+    var waits: WaitMeter
     /// With input to execute, and with output to send, in this turn.
     private(set) var ready: [Int] = []
     private(set) var scheduled: [Int] = []
@@ -34,7 +35,10 @@ final class Scheduler {
     /// A send takes about 4 µs. The loop sends to this many listeners, and then serves its other clients again.
     private static var pushesPerTurnMax: Int { 256 }
 
-    init(_ counters: LoopCounters) { self.counters = counters }
+    init(_ counters: LoopCounters, waits: WaitMeter) {
+        self.counters = counters
+        self.waits = waits
+    }
 
     @inline(__always)
     var hasLeftovers: Bool { !drained.isEmpty || !unread.isEmpty || !unsent.isEmpty }
@@ -75,6 +79,7 @@ final class Scheduler {
     }
 
     func awaitSync(_ connection: UnsafeMutablePointer<ClientConnection>) {
+        if !connection.pointee.isSuspended { waits.noteDelay(of: connection, cause: .disk) }
         connection.pointee.isAwaitingSync = true
         awaitingSync.append(connection.slot)
     }
@@ -162,6 +167,7 @@ final class Scheduler {
         _ connection: UnsafeMutablePointer<ClientConnection>, for suspension: Suspension,
         untilMilliseconds: Int64 = .max
     ) {
+        waits.noteDelay(of: connection, cause: suspension.cause)
         change(connection, to: suspension)
         if untilMilliseconds < .max { deadlines.insert(connection, milliseconds: untilMilliseconds) }
     }

@@ -7,8 +7,9 @@ import A2Execution
 import A2NodeState
 
 enum Suspension {
-    /// The command has not started, and is routed again: see `WaitReason`.
-    case admission
+    /// The command has not started, and is routed again: see `WaitReason`. A client that has guessed passwords
+    /// waits without a cause, since the node is not at fault.
+    case admission(WaitCause?)
     /// Another thread completes its `PendingReply`, or runs its script.
     case thread
     /// The command has not started, and the tier is reading its values.
@@ -59,6 +60,22 @@ enum Suspension {
         case .keys, .visibility, .remote(isBlocked: true): Traits(isBlocked: true)
         case .peers, .tokens: Traits(isBlocked: true, trigger: .peersAnswered)
         case .quorum(hasWritten: true), .remote(isBlocked: false): Traits(defersPushes: true, delaysClose: true)
+        }
+    }
+}
+
+extension Suspension {
+    /// Nil if the client has asked to wait.
+    var cause: WaitCause? {
+        switch self {
+        case .admission(let cause): cause
+        case .thread: .script
+        case .coldValues: .tier
+        case .keyMigration: .otherServer
+        case .walk: .scan
+        case .quorum: .quorum
+        case .remote(isBlocked: false): .otherNode
+        case .timer, .keys, .peers, .visibility, .tokens, .remote(isBlocked: true): nil
         }
     }
 }

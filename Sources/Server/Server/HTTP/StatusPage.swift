@@ -33,8 +33,8 @@ enum StatusPage {
         dl { display: flex; flex-wrap: wrap; gap: 1rem 3rem }
         dt, th { opacity: .7; font-weight: 400 } dd { margin: 0; font-size: 1.4rem }
         #charts { display: grid; grid-template-columns: repeat(auto-fit, minmax(15rem, 1fr)); gap: 1rem 2rem; margin: 2rem 0 }
-        figure { margin: 0 } figcaption { opacity: .7 }
-        svg { width: 100%; height: 4rem; border-bottom: 1px solid #8886 } path { fill: #38c }
+        figure { margin: 0 } figcaption, small { opacity: .7 } footer { display: flex; justify-content: space-between }
+        svg { width: 100%; height: 4rem; border: solid #8886; border-width: 0 0 1px 1px } path { fill: #38c }
         td:not(:last-child) { white-space: nowrap }
         table { width: 100%; border-collapse: collapse } th, td { text-align: left; padding: .5rem; border-bottom: 1px solid #8884 }
         """
@@ -94,7 +94,8 @@ enum StatusPage {
             svg.setAttribute("viewBox", "0 0 360 100"); svg.setAttribute("preserveAspectRatio", "none");
             path.setAttribute("d", values.map((value, at) => `M${360 - values.length + at} 100v${-100 * value / (peak || 1)}h1V100z`).join(""));
             svg.append(path);
-            return make("figure", make("figcaption", `${title}, last hour; peak ${text(Math.round(peak))}`), svg);
+            return make("figure", make("figcaption", title),
+                make("small", text(Math.round(peak))), svg, make("footer", make("small", "0, an hour ago"), make("small", "now")));
         }
 
         function showNode(info, peers, samples) {

@@ -52,6 +52,8 @@ struct DiskWatch {
     }
 
     private mutating func measure(_ node: Node, _ logger: Logger) {
+        let fault = MachineFacts.fault(ofDirectory: path, marker: "LOCK")
+        node.persistence.withLock { $0.directoryFault = fault }
         // Some network file systems report a size of 0.
         guard let (free, total) = MachineFacts.diskSpace(path), total > 0 else { return }
         let needed = node.persistence.withLock { $0.snapshotBytes } + 2 * node.settings.integer(.logSegmentBytes)

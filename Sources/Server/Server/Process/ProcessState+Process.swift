@@ -201,6 +201,7 @@ extension ProcessReadings {
             reads &+= loop.reads.load(ordering: .relaxed)
             writes &+= loop.writes.load(ordering: .relaxed)
             clientBytes += loop.clientBytes.load(ordering: .relaxed)
+            oldestWait = loop.oldestWait.withLock { $0 }?.merged(with: oldestWait) ?? oldestWait
             clientHosts.merge(loop.clientHosts.withLock { $0 })
             loopCPUMicroseconds += loop.userCPUMicroseconds.load(ordering: .relaxed)
             loopCPUMicroseconds += loop.systemCPUMicroseconds.load(ordering: .relaxed)

@@ -192,6 +192,7 @@ final class LoopCounters: Sendable {
     let systemCPUMicroseconds = Atomic<Int64>(0)
     let clientBytes = Atomic<Int>(0)
     let clientHosts = Guarded(FrequentValues<[UInt8]>())
+    let oldestWait = Guarded<OldestWait?>(nil)
     let turns = Atomic<UInt64>(0)
     /// The loop runs no command that it admitted under an earlier `KeyspaceDirectory.generation`.
     let keyspaceGeneration = Atomic<UInt64>(0)

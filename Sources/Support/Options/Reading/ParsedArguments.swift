@@ -219,6 +219,9 @@ public struct ParsedArguments: Sendable {
     }
 
     private func unknownFlag(_ argument: String) -> UsageError {
+        if let successor = invoked.allFlags.first(where: { $0.formerName.map { "--" + $0 } == argument }) {
+            return usage("\(argument) is now --\(successor.name)")
+        }
         var hint = ""
         if argument.hasPrefix("--") {
             var known = invoked.allFlags.flatMap { [$0.name] + $0.aliases }

@@ -25,6 +25,8 @@ public struct CommandFlag: Sendable {
     public let isRepeatable: Bool
     /// Alternative long names from Redis' tools.
     public let aliases: [String]
+    /// The name in an earlier release, which gets an error that names this one.
+    public let formerName: String?
     /// The flag's heading in help.
     public let section: String
     public let summary: String
@@ -33,7 +35,8 @@ public struct CommandFlag: Sendable {
 
     public init(
         _ name: String, letter: Character? = nil, value: String? = nil, words: [String] = [],
-        isRepeatable: Bool = false, aliases: [String] = [], section: String = "Flags", _ summary: String
+        isRepeatable: Bool = false, aliases: [String] = [], formerly formerName: String? = nil,
+        section: String = "Flags", _ summary: String
     ) {
         self.name = name
         self.letter = letter
@@ -41,6 +44,7 @@ public struct CommandFlag: Sendable {
         self.words = words
         self.isRepeatable = isRepeatable
         self.aliases = aliases
+        self.formerName = formerName
         self.section = section
         self.summary = summary
     }

@@ -70,7 +70,8 @@ public enum OptionTable {
             summary: "Idle seconds after which a client is disconnected. 0 disables the timeout."),
         OptionRow(
             .maxclients, section: "network", kind: .integer(1...Int(UInt32.max)), defaultText: "10000",
-            changeable: true, summary: "Maximum number of connected clients."),
+            changeable: true,
+            summary: "Maximum number of connected clients. Eight more may connect, for administrative commands only."),
         OptionRow(
             .threads, section: "network", kind: .integer(0...256), defaultText: "0",
             summary: "Number of event loop threads. 0 starts one per core."

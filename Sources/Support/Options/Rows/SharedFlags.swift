@@ -2,15 +2,10 @@
 
 public enum SharedFlags {
     /// Server address and credentials, named as in Redis' tools.
-    public static let connection: [CommandFlag] =
-        address + [
-            CommandFlag(
-                "socket", letter: "s", value: "FILE", section: "Connection",
-                "Unix socket of the server, instead of host and port."),
-            CommandFlag(
-                "uri", letter: "u", value: "URI", section: "Connection",
-                "Server and credentials as redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]."),
-        ] + login + encryption(keyAliases: ["key"])
+    public static let connection: [CommandFlag] = address + login + encryption(keyAliases: ["key"])
+
+    /// The same and --node, for every tool that works on a running cluster.
+    public static let online = nodes + address + credentials
 
     public static let address = [
         CommandFlag(
@@ -18,6 +13,12 @@ public enum SharedFlags {
             "Host name or address of the server. Default: 127.0.0.1."),
         CommandFlag(
             "port", letter: "p", value: "PORT", section: "Connection", "TCP port of the server. Default: 6379."),
+        CommandFlag(
+            "socket", letter: "s", value: "FILE", section: "Connection",
+            "Unix socket of the server, instead of host and port."),
+        CommandFlag(
+            "uri", letter: "u", value: "URI", section: "Connection",
+            "Server and credentials as redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]."),
     ]
 
     /// Credentials, for tools whose --key is a database key.

@@ -1,4 +1,5 @@
 /// `a2 cluster` on the command line.
+import A2Console
 import A2Options
 
 extension Subcommand {
@@ -51,8 +52,6 @@ extension Subcommand {
             + "a2 help security.",
     ]
 
-    private static let online = SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials
-
     private static let setup = [
         CommandFlag(
             "address", value: "HOST", isRepeatable: true,
@@ -83,15 +82,8 @@ extension Subcommand {
         ])
 
     private static let clusterStatus = Subcommand(
-        "status", "Show the members, their links, and each finding with its next step.", operands: "[NODE]",
-        operandsMax: 1,
-        flags: [CommandFlag("wait", value: "TIME", "Wait up to this long for the cluster to become healthy.")]
-            + online + [SharedFlags.json],
-        description:
-            "The exit status is 0 if the cluster is healthy, 1 if it has a problem, and 3 if the node that was "
-            + "asked does not answer. A member that only its peers can reach sends its findings through them. "
-            + "Notices, such as a hot key or a forecast, leave the cluster healthy. See a2-health(7).",
-        examples: [("a2 cluster status --wait 1m --json", "wait for a healthy cluster in a script")])
+        "status", "The same as a2 status.", operands: status.operands, operandsMax: 1, flags: status.flags,
+        examples: [("a2 cluster status", "ask whether all is well")])
 
     private static let clusterAdd = Subcommand(
         "add", "Print the command that sets up a new node.", operands: "NAME", operandsMin: 1, operandsMax: 1,
@@ -134,7 +126,7 @@ extension Subcommand {
             CommandFlag("stopped", "The unreachable node is known to be stopped: release its quota shares at once."),
             CommandFlag(
                 "keep-secrets", "Its machine is trusted: do not offer to rotate the secrets, and report no finding."),
-        ] + SharedFlags.asking + online + [SharedFlags.json],
+        ] + SharedFlags.asking + SharedFlags.online + [SharedFlags.json],
         description:
             "A running node rejects further writes, hands its own over to the other members, leaves and is shut "
             + "down. In a spread cluster it first serves on until others have taken its partitions. A node that answers neither clients nor peers is expelled. A node that answers clients but "
@@ -145,7 +137,7 @@ extension Subcommand {
     private static let clusterConfig = Subcommand(
         "config", "Show, set or compare the settings of all nodes.", operands: "ACTION [NAME [VALUE]]...",
         operandsMin: 1, operandsMax: .max, operandWords: ["get", "set", "unset", "diff"],
-        flags: online + [SharedFlags.json],
+        flags: SharedFlags.online + [SharedFlags.json],
         description:
             "set stores options with the cluster's data, so they survive restarts and reach nodes that are down or "
             + "join later. They override each node's file, variables and flags until unset. CONFIG SET overrides "
@@ -164,7 +156,7 @@ extension Subcommand {
             CommandFlag("overlap", value: "TIME", "How long the old secret or CA remains valid too. Default: 1d."),
             CommandFlag("output", letter: "o", value: "FILE", "Also write the new secret or ca.crt to this new file."),
             CommandFlag("force", "Replace certificates that a2 cluster has not issued. There is no overlap for them."),
-        ] + online + [SharedFlags.json],
+        ] + SharedFlags.online + [SharedFlags.json],
         description:
             "SECRET is password, peer-secret or certificates. The new one is encrypted for the key of each member, "
             + "and replicated. Each node replaces its files without a restart; one that is down does so when it "
@@ -177,7 +169,7 @@ extension Subcommand {
     private static let clusterUpgrade = Subcommand(
         "upgrade", "Raise the format level, once every member runs the new release.",
         flags: [CommandFlag("check", "Only show the levels, and whether the level can be raised.")]
-            + SharedFlags.asking + online + [SharedFlags.json],
+            + SharedFlags.asking + SharedFlags.online + [SharedFlags.json],
         description:
             "Nodes write the format level of their cluster, whatever their release, so an older release can return "
             + "until the level is raised. This raises it to the highest level that any member reads. It refuses "

@@ -14,7 +14,6 @@ public enum ClusterMain {
             switch tool.verb {
             case "init" where arguments.options.contains { $0.option == .region }: try SetupVerbs.initialize(tool)
             case "init": try foundOnWaitingNode(tool)
-            case "status": try ClusterStatusVerb.run(tool)
             case "add": try InvitationVerbs.add(tool)
             case "replace": try InvitationVerbs.replace(tool)
             case "join": try SetupVerbs.join(tool)

@@ -71,8 +71,9 @@ extension OptionRow {
     /// Whether a joiner copies the option from the inviting node. Addresses, paths and the tier belong to one machine,
     /// and a second node that followed the same Redis would apply its writes twice.
     var isClusterWide: Bool {
-        if [.cluster, .stabilityTimeout, .repairInterval, .peerBufferBytes, .peerAdmission, .clusterEnabled].contains(
-            option)
+        if [.cluster, .stabilityTimeout, .repairInterval, .peerBufferBytes, .peerAdmission, .clusterEnabled, .httpTLS]
+            .contains(
+                option)
         {
             return true
         }

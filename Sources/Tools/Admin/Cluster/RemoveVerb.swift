@@ -1,5 +1,6 @@
 /// `a2 cluster remove`: drains a running member, or expels one that nothing can reach.
 import A2Base
+import A2Console
 import A2DataTools
 import A2NodeState
 import A2OS
@@ -40,7 +41,7 @@ enum RemoveVerb {
         }
         let member = try survey.member(name)
         guard survey.members.count > 1 else { throw refusal("\(member.name) is the only member: stop it instead") }
-        let drains = member.info != nil && survey.hasLink(member)
+        let drains = member.isDirect && survey.hasLink(member)
         let witness = drains ? try drain(member, survey, tool) : try expel(member, survey, tool)
         let isRevoked = try revokeKeys(of: member.name, at: witness, tool)
         if tool.isJSON {
@@ -118,7 +119,9 @@ enum RemoveVerb {
     /// Returns the member that has confirmed the removal, as `expel` does.
     private static func drain(_ member: SurveyedMember, _ survey: MemberSurvey, _ tool: Tool) throws -> SurveyedMember {
         if tool.has("stopped") { throw refusal("\(member.name) is not stopped") }
-        let witness = survey.members.first { $0.id != member.id && $0.peers.contains { $0.id == member.id && $0.isUp } }
+        let witness = survey.members.first {
+            $0.isDirect && $0.id != member.id && $0.peers.contains { $0.id == member.id && $0.isUp }
+        }
         guard let witness else {
             throw refusal(
                 "no member that is linked with \(member.name) answers here, so none could confirm the removal")
@@ -128,10 +131,10 @@ enum RemoveVerb {
                 "no node drops a partition while \(absent.name) is unreachable: start, replace or remove it first")
         }
         try checkVotes(of: member, at: witness)
-        let moving =
-            member.isSpread ? "Other nodes will take its \(member.partitionCount ?? 0) partitions. Then it" : "It"
+        let partitions = PartitionSet(phaseLetters: member.reading?.information["a2_partition_phases"])
+        let moving = member.isSpread ? "Other nodes will take its \(partitions.count) partitions. Then it" : "It"
         try tool.confirm(
-            "\(member.name) is running and has \(member.clientCount ?? 0) clients. \(moving) will reject their writes, hand its "
+            "\(member.name) is running and has \(member.reading?.clients ?? 0) clients. \(moving) will reject their writes, hand its "
                 + "own over, leave the cluster and shut down. No write is lost.", question: "Remove it?")
         let leaving = try connect(member)
         _ = try leaving.ask("A2.RETIRE", "\(member.id)")
@@ -225,7 +228,9 @@ enum RemoveVerb {
             let surveyed = try survey.member("\(member.id)")
             let sign = survey.signOfLife(of: surveyed)
             if let sign {
-                guard case .silent = surveyed.contact, SystemClock.monotonicMilliseconds < linkDeadline else {
+                guard surveyed.reading == nil, survey.hasLink(surveyed),
+                    SystemClock.monotonicMilliseconds < linkDeadline
+                else {
                     throw refusal(sign)
                 }
             }
@@ -247,12 +252,10 @@ enum RemoveVerb {
     private static func waitUntilGone(_ member: SurveyedMember, at witness: SurveyedMember) throws {
         let connection = try connect(witness)
         let deadline = SystemClock.monotonicMilliseconds + drainMillisecondsMax
-        while (try connection.ask("A2.PEERS").elements ?? []).map(PeerLine.init).contains(where: {
-            $0.id == member.id && $0.isPresent
-        }) {
+        while try connection.askPeers().contains(where: { $0.id == member.id }) {
             guard SystemClock.monotonicMilliseconds < deadline else {
                 throw ToolFailure.unreachable(
-                    "\(witness.name) still lists \(member.name) as a member. Check 'a2 cluster status', then run this again"
+                    "\(witness.name) still lists \(member.name) as a member. Check 'a2 status', then run this again"
                 )
             }
             MachineFacts.pause(milliseconds: 100)

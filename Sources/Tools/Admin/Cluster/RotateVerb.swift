@@ -59,7 +59,7 @@ enum RotateVerb {
         // A machine that was removed can list another key for as long as it has the password.
         for name in members where keys.validKeys(of: name).count > 1 {
             tool.warn(
-                "\(name) has several valid keys, and each gets the new secret. :audit shows who has added one: "
+                "\(name) has several valid keys, and each gets the new secret. :events --audit shows who has added one: "
                     + "revoke it with A2.RECORDS SET revoked:KEY \(name), and rotate again")
         }
         let others = Set(keys.entries.values).subtracting(members).sorted()

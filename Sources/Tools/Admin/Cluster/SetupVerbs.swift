@@ -52,7 +52,7 @@ enum SetupVerbs {
             }
         }
         try setup.write(bundle.files, addresses: addresses(tool, or: ownAddress))
-        return try finish(setup, tool, next: "To check the cluster: a2 cluster status")
+        return try finish(setup, tool, next: "To check the cluster: a2 status")
     }
 
     private static func addresses(_ tool: Tool, or found: String?) -> [String] {

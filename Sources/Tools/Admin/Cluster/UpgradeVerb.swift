@@ -1,5 +1,6 @@
 /// `a2 cluster upgrade`: raises the format level, after the last member has been restarted with a new release.
 import A2Base
+import A2Console
 import A2OS
 import A2Options
 import A2RESP
@@ -45,8 +46,8 @@ enum UpgradeVerb {
         return try MemberSurvey(connection.endpoint).members.map { member in
             let entry = announced.last { $0["id"]?.integer == Int64(member.id) }
             return Row(
-                member: member, level: member.info?.integer("a2_format_level") ?? entry?["level"]?.integer ?? 1,
-                levelMax: member.info?.integer("a2_format_level_max") ?? entry?["level-max"]?.integer ?? 1)
+                member: member, level: member.reading?.number("a2_format_level") ?? entry?["level"]?.integer ?? 1,
+                levelMax: member.reading?.number("a2_format_level_max") ?? entry?["level-max"]?.integer ?? 1)
         }
     }
 
@@ -76,7 +77,8 @@ enum UpgradeVerb {
         guard tool.isJSON else {
             let cells = rows.map {
                 [
-                    $0.member.name, "\($0.member.id)", $0.member.info?["a2_version"] ?? "-", "\($0.level)",
+                    $0.member.name, "\($0.member.id)", $0.member.reading?.information["a2_version"] ?? "-",
+                    "\($0.level)",
                     "\($0.levelMax)",
                 ]
             }
@@ -86,7 +88,7 @@ enum UpgradeVerb {
         let members = rows.map { row -> JSONValue in
             [
                 "name": .text(row.member.name), "id": .number(row.member.id),
-                "version": .text(row.member.info?["a2_version"]), "level": .integer(row.level),
+                "version": .text(row.member.reading?.information["a2_version"]), "level": .integer(row.level),
                 "level-max": .integer(row.levelMax),
             ]
         }

@@ -26,8 +26,6 @@ extension Subcommand {
     private static let directory = CommandFlag(
         "data-dir", value: "DIR", "Data directory. Default: that of a2.toml, ./a2-data, or that of the systemd unit.")
 
-    private static let online = SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials
-
     private static let inspectLog = Subcommand(
         "log", "Print the entries of the write-ahead log.", operands: "[SEGMENT...]", operandsMax: .max,
         flags: [
@@ -64,7 +62,7 @@ extension Subcommand {
 
     private static let inspectKey = Subcommand(
         "key", "Print the value and CRDT metadata of a key.", operands: "KEY", operandsMin: 1, operandsMax: 1,
-        flags: [directory, CommandFlag("db", value: "N", "Database of the key. Default: 0.")] + online,
+        flags: [directory, CommandFlag("db", value: "N", "Database of the key. Default: 0.")] + SharedFlags.online,
         examples: [
             ("a2 inspect key user:1 --node localhost:6379", "show timestamps, each replica's contribution and the TTL"),
             ("a2 inspect key user:1 --data-dir /var/lib/a2", "read the key from a stopped node"),
@@ -77,13 +75,13 @@ extension Subcommand {
             directory, CommandFlag("db", value: "N", "Database of the key. Default: 0."),
             CommandFlag(
                 "from", value: "TIME", "Only versions since this time: 10m (ago), 02:14Z, or a time from the output."),
-        ] + SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials,
+        ] + SharedFlags.online,
         description:
             "Each line shows the time, the writing node, the HLC timestamp, the keyspace event and the "
             + "resulting value, in the order in which this node applied the writes. Without --data-dir, "
             + "the files are fetched from the running nodes that have held the key. "
             + "The event is inferred from the change, so LPOP appears as lrem, for example. Pass the time or "
-            + "the timestamp to a2 snapshot restore --until.",
+            + "the timestamp to a2 undo.",
         examples: [
             (
                 "a2 inspect history cart:17 --data-dir /var/lib/a2",
@@ -91,31 +89,22 @@ extension Subcommand {
             )
         ])
 
-    private static let inspectDigest = Subcommand(
-        "digest", "Compare the data of nodes and list the keys that differ.",
-        flags: [
-            CommandFlag(
-                "depth", words: ["root", "partition", "bucket", "key"],
-                "Level of detail for differences. Default: key.")
-        ] + online,
-        examples: [("a2 inspect digest --node paris:6379 --node tokyo:6379", "check that two nodes hold the same data")]
-    )
+    private static let inspectDigest = view(
+        "digest", "Compare the data of all nodes and list the keys that differ, as :digest --all does.")
+    private static let inspectVersions = view("versions", "Print the version vectors, as :lag --versions does.")
+    private static let inspectPeers = view("peers", "Print the lag of each link, as :lag does.")
+    private static let inspectNode = view("node", "Print the nodes and their findings, as a2 status does.")
 
-    private static let inspectVersions = Subcommand(
-        "versions", "Print the version vectors of nodes.", flags: online,
-        examples: [("a2 inspect versions --node localhost:6379", "show the latest applied write of each replica")])
-
-    private static let inspectPeers = Subcommand(
-        "peers", "Print the links between nodes.", flags: online,
-        examples: [("a2 inspect peers --node localhost:6379", "show the state and lag of every link")])
-
-    private static let inspectNode = Subcommand(
-        "node", "Print a health summary of a node.", operands: "[NODE]", operandsMax: 1, flags: online,
-        examples: [("a2 inspect node localhost:6379", "show memory, links, lag and findings")])
+    /// A verb that `ConsoleMain` runs.
+    private static func view(_ name: String, _ summary: String) -> Subcommand {
+        Subcommand(
+            name, summary, operands: "[NODE]", operandsMax: 1, flags: SharedFlags.online,
+            examples: [("a2 inspect \(name) paris:6379", "ask the cluster of that node")])
+    }
 
     private static let inspectDoctor = Subcommand(
         "doctor", "Check nodes and this machine for likely problems.", operands: "[NODE...]", operandsMax: .max,
-        flags: [directory] + online,
+        flags: [directory] + SharedFlags.online,
         description:
             "Shows the findings of all members of the cluster, which a2-health(7) explains. Checks that the given "
             + "nodes are in one cluster, and the clock and the resource limits of "

@@ -12,10 +12,6 @@ public enum InspectMain {
             case "snapshot": try InspectSnapshotVerb.run(tool)
             case "key": try KeyVerb.run(tool)
             case "history": try HistoryVerb.run(tool)
-            case "digest": try DigestVerb.run(tool)
-            case "versions": try VersionsVerb.run(tool)
-            case "peers": try PeersVerb.run(tool)
-            case "node": try NodeVerb.run(tool)
             case "doctor": try DoctorVerb.run(tool)
             default: throw UsageError("inspect needs a verb: log, segments, snapshot, key, digest, versions, peers, …")
             }

@@ -1,6 +1,7 @@
 /// The first step of `a2 migrate`: whether the cluster can hold the source's data, and serve its workload.
 import A2Base
 import A2Commands
+import A2Console
 import A2DataTools
 import A2Migration
 import A2NodeState
@@ -129,15 +130,16 @@ struct MigrationCheck {
 
     private mutating func checkMemory(neededBytes: Int, keyCount: Int) {
         for member in target.survey.members {
-            guard let info = member.info else {
+            guard let info = member.reading?.information else {
                 tool.print("note: \(member.name) does not answer this tool: check its maxmemory yourself")
                 continue
             }
-            func bytes(_ name: String) -> Int64 { min(max(info.integer(name) ?? 0, 0), 1 << 52) }
+            func bytes(_ name: String) -> Int64 { min(max(info[name].flatMap { Int64($0) } ?? 0, 0), 1 << 52) }
             let isFollower = member.id == target.survey.first.id
             let all = Int64(Slots.partitionCount)
             // On spread data, the other members get only their share of the keys.
-            let planned = isFollower ? all : min(max(info.integer("a2_partitions_planned") ?? all, 1), all)
+            let planned =
+                isFollower ? all : min(max(info["a2_partitions_planned"].flatMap { Int64($0) } ?? all, 1), all)
             let keepsData = !source.databases.isWhole && status.phase == nil
             let memoryBytes = bytes("maxmemory") - (keepsData ? bytes("used_memory") : 0)
             let tierBytes = bytes("a2_tier_max_bytes") - (keepsData ? bytes("a2_tier_bytes") : 0)

@@ -1,5 +1,6 @@
 /// The cluster that takes in a source, as `a2 migrate` sees it through the node that runs the move.
 import A2Base
+import A2Console
 import A2Migration
 import A2NodeState
 import A2OS
@@ -49,7 +50,7 @@ struct MigrationTarget {
 
     var hasSubscribers: Bool {
         survey.members.contains { member in
-            ["pubsub_channels", "pubsub_patterns"].contains { (member.info?.integer($0) ?? 0) > 0 }
+            ["pubsub_channels", "pubsub_patterns"].contains { (member.reading?.number($0) ?? 0) > 0 }
         }
     }
 
@@ -81,7 +82,7 @@ struct MigrationTarget {
         let command = (["CONFIG", "SET"] + pairs).map { Array($0.utf8) }
         _ = try connection.ask(command)
         for member in others {
-            let endpoint = member.info == nil ? nil : member.endpoint
+            let endpoint = member.isDirect ? member.endpoint : nil
             if let endpoint, (try? NodeAccess.connect(endpoint, tool: "migrate").ask(command)) != nil { continue }
             let names = stride(from: 0, to: pairs.count, by: 2).map { pairs[$0] }.joined(separator: ", ")
             tool.warn("\(member.name) does not answer this tool: give it the same \(names) as \(survey.first.name)")

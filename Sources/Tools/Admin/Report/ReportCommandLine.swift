@@ -7,9 +7,9 @@ extension Subcommand {
         operandsMax: .max,
         flags: [
             CommandFlag(
-                "out", letter: "o", value: "FILE",
+                "output", letter: "o", value: "FILE", formerly: "out",
                 "The tar archive to write. With .tgz or .gz it is compressed by gzip.")
-        ] + SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials + [SharedFlags.quiet],
+        ] + SharedFlags.online + [SharedFlags.quiet],
         description:
             "The archive has the findings, and of each member its settings, its last 1000 log lines, its slow log, "
             + "INFO, its metrics and its load of the last hour. One of the given nodes has to answer. A member whose "

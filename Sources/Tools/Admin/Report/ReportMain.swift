@@ -12,7 +12,7 @@ import A2ToolSupport
 public enum ReportMain {
     /// INFO errorstats is left out, because a script can make a value the code of its error.
     private static let questions: KeyValuePairs<String, String> = [
-        "report": "A2.REPORT", "peers": "A2.PEERS", "history": "A2.HISTORY", "keyspaces": "A2.KEYSPACE LIST",
+        "report": "A2.REPORT", "peers": PeerReading.command, "history": "A2.HISTORY", "keyspaces": "A2.KEYSPACE LIST",
         "placement": "A2.PLACEMENT", "metrics": "A2.METRICS",
         "info":
             "INFO server clients memory persistence stats replication a2 quotas strong placement tier cpu commandstats latencystats keyspace",
@@ -21,7 +21,7 @@ public enum ReportMain {
 
     public static func run(_ arguments: ParsedArguments) -> Int32 {
         Tool.run(arguments) { tool in
-            guard let path = tool.value("out") else { throw arguments.usage("report needs -o FILE") }
+            guard let path = tool.value("output") else { throw arguments.usage("report needs -o FILE") }
             let survey = try survey(tool)
             var archive = TarArchive(unixSeconds: Int(SystemClock.wallMilliseconds / 1000))
             let gaps = survey.members.flatMap { collect(from: $0, survey, into: &archive) }
@@ -31,8 +31,11 @@ public enum ReportMain {
             let title =
                 "Cluster '\(survey.clusterName)' at \(String(unixMilliseconds: SystemClock.wallMilliseconds)), "
                 + "collected by a2 \(Version.number): \(survey.members.count) members, \(findings.count) findings"
+            let paragraphs = findings.map {
+                "\($0.severity.rawValue): \($0.summary(nowUnixMilliseconds: SystemClock.wallMilliseconds))\n  Next: \($0.nextStep)"
+            }
             archive.add(
-                "a2-report/summary.txt", ([title] + findings.map(\.paragraph) + gaps).map { $0 + "\n" }.joined())
+                "a2-report/summary.txt", ([title] + paragraphs + gaps).map { $0 + "\n" }.joined())
             archive.add("a2-report/findings.json", JSONValue.list(findings.map(\.json)).indentedText)
             let isCompressed = path.hasSuffix(".gz") || path.hasSuffix(".tgz")
             guard let bytes = isCompressed ? Gzip.compressed(archive.bytes) : archive.bytes else {
@@ -89,13 +92,13 @@ public enum ReportMain {
     private static func route(to member: SurveyedMember, _ survey: MemberSurvey) throws -> ([String]) throws ->
         ReplyValue
     {
-        let gateway = survey.members.first { $0.peers.contains { $0.id == member.id && $0.isConnected } }
-        guard let endpoint = (member.info != nil ? member : gateway)?.endpoint else {
+        let gateway = survey.members.first { $0.isDirect && $0.peers.contains { $0.id == member.id && $0.isConnected } }
+        guard let endpoint = (member.isDirect ? member : gateway)?.endpoint else {
             throw ToolFailure.unreachable("everything, because it answers neither clients nor peers")
         }
         let connection = try NodeAccess.connect(endpoint, tool: "report")
         return { words in
-            let prefix = member.info == nil ? ["A2.RELAY", "\(member.id)", "\(words.count)"] : []
+            let prefix = member.isDirect ? [] : ["A2.RELAY", "\(member.id)", "\(words.count)"]
             let reply = try connection.call(
                 (prefix + words).map { Array($0.utf8) }, timeoutMilliseconds: timeoutMilliseconds)
             return prefix.isEmpty ? reply : reply.elements?.first ?? reply

@@ -3,6 +3,7 @@ import A2Base
 import A2LoadGenerator
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 struct ChaosAudit {
     /// The node ids in each region.
@@ -10,10 +11,10 @@ struct ChaosAudit {
     let ledger: ChaosLedger
     let copies: Int
     /// Runs commands on a node until they succeed.
-    let ask: (Int, [[String]]) throws(BenchFailure) -> [ReplyValue]
+    let ask: (Int, [[String]]) throws(ToolFailure) -> [ReplyValue]
 
     /// Nil once every region has its copies of every partition, and all of them show the same data.
-    func disagreement() throws(BenchFailure) -> String? {
+    func disagreement() throws(ToolFailure) -> String? {
         var holders = [[(member: Int, digest: String)]](repeating: [], count: Slots.partitionCount)
         for member in regions.joined() {
             let digests = try ask(member, [["A2.DIGEST", "PARTITIONS"]])[0].elements ?? []
@@ -36,7 +37,7 @@ struct ChaosAudit {
     }
 
     /// Reads every key in every region. Returns the discrepancies by kind.
-    func accountForWrites() throws(BenchFailure) -> [WriteKind: [String]] {
+    func accountForWrites() throws(ToolFailure) -> [WriteKind: [String]] {
         var found: [WriteKind: [String]] = [:]
         for (key, entries) in ledger.entries.sorted(by: { ($0.key.group, $0.key.name) < ($1.key.group, $1.key.name) }) {
             let expected = entries.filter { $0.value == .present }.keys.sorted()
@@ -55,7 +56,7 @@ struct ChaosAudit {
         return found
     }
 
-    func checkQuotas() throws(BenchFailure) -> [String] {
+    func checkQuotas() throws(ToolFailure) -> [String] {
         var found: [String] = []
         if case let most = ledger.mostAdmittedInWindow, most > ChaosLedger.rateTokens {
             found.append("exceeded quota: a rate limit of \(ChaosLedger.rateTokens) admitted \(most) in one window")

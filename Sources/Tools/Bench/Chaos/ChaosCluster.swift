@@ -4,6 +4,7 @@ import A2LoadGenerator
 import A2OS
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 /// The ports of a node, which a later node may use again. Each region has one slot more than it has nodes at the start.
 struct ChaosSlot: Sendable {
@@ -62,14 +63,15 @@ final class ChaosCluster {
     private static let unavailableMillisecondsMax: Int64 = 15_000
 
     init(layout: LocalCluster.Layout, options: BenchOptions, board: ChaosBoard, interruption: StopSignals?)
-        throws(BenchFailure)
+        throws(ToolFailure)
     {
         self.layout = layout
         self.board = board
         self.interruption = interruption
         copies = options.chaos.copies
         patienceMilliseconds = Int64(options.drainSeconds * 1000)
-        let processes = try NodeProcesses(program: options.chaos.program, keptPath: options.chaos.keptPath)
+        let processes = try NodeProcesses(
+            tool: "bench", program: options.chaos.program, keptPath: options.chaos.keptPath)
         let password = try Self.createSecrets(processes)
         let regionSlots = layout.nodesPerRegion + 1
         let ports = try NodeProcesses.freePorts(2 * layout.regions * regionSlots)
@@ -87,14 +89,14 @@ final class ChaosCluster {
     }
 
     /// Returns the password.
-    private static func createSecrets(_ processes: NodeProcesses) throws(BenchFailure) -> String {
+    private static func createSecrets(_ processes: NodeProcesses) throws(ToolFailure) -> String {
         try processes.runTool(["certificates", "authority", "--dir", processes.path])
         try processes.runTool(["certificates", "server", "--dir", processes.path, "localhost", "127.0.0.1"])
         let secrets = (0..<2).map { _ in Entropy.bytes(24).map { String($0, radix: 16) }.joined() }
         do {
             try Files.create(processes.path + "/password", Array(secrets[0].utf8), permissions: 0o600)
             try Files.create(processes.path + "/peer-secret", Array(secrets[1].utf8), permissions: 0o600)
-        } catch { throw BenchFailure(failed: error) }
+        } catch { throw .refused(error.description) }
         return secrets[0]
     }
 
@@ -107,7 +109,7 @@ final class ChaosCluster {
     }
 
     /// Small segments and frequent snapshots let a short run fill a disk, and restart from a snapshot.
-    func start(_ member: Member) throws(BenchFailure) {
+    func start(_ member: Member) throws(ToolFailure) {
         let slot = slots[member.slot]
         let path = processes.path
         let options: KeyValuePairs = [
@@ -123,7 +125,8 @@ final class ChaosCluster {
         ]
         sessions[member.id] = nil
         try processes.start(
-            member.id, region: slot.region, peerPort: slot.peerPort, peers: members.map { slots[$0.slot].peerPort },
+            member.id, region: "region-\(slot.region + 1)", peerPort: slot.peerPort,
+            peers: members.map { slots[$0.slot].peerPort },
             (Array(options) + (member.hasTier ? Array(tier) : [])).map { "--\($0)=\($1)" })
     }
 
@@ -147,9 +150,9 @@ final class ChaosCluster {
 
     /// Repeats the commands until they succeed.
     @discardableResult
-    func ask(_ member: Member, _ commands: [[String]]) throws(BenchFailure) -> [ReplyValue] {
+    func ask(_ member: Member, _ commands: [[String]]) throws(ToolFailure) -> [ReplyValue] {
         var replies: [ReplyValue] = []
-        try wait { () throws(BenchFailure) in
+        try wait { () throws(ToolFailure) in
             let outcome = session(member).run(commands)
             if case .replied(let values) = outcome { replies = values }
             return outcome.problem.map {
@@ -159,46 +162,46 @@ final class ChaosCluster {
         return replies
     }
 
-    func ask(node id: Int, _ commands: [[String]]) throws(BenchFailure) -> [ReplyValue] {
+    func ask(node id: Int, _ commands: [[String]]) throws(ToolFailure) -> [ReplyValue] {
         guard let member = members.first(where: { $0.id == id }) else { preconditionFailure("node \(id) is no member") }
         return try ask(member, commands)
     }
 
-    func readInfo(of member: Member) throws(BenchFailure) -> InfoText {
+    func readInfo(of member: Member) throws(ToolFailure) -> InfoText {
         InfoText(try ask(member, [["INFO", "everything"]])[0].text ?? "")
     }
 
     /// Polls until `obstacle` returns nil.
-    func wait(patienceFactor: Int64 = 1, _ obstacle: () throws(BenchFailure) -> String?) throws(BenchFailure) {
+    func wait(patienceFactor: Int64 = 1, _ obstacle: () throws(ToolFailure) -> String?) throws(ToolFailure) {
         let end = SystemClock.monotonicMilliseconds + patienceMilliseconds * patienceFactor
         while let text = try obstacle() {
             guard SystemClock.monotonicMilliseconds < end else {
-                throw BenchFailure(description: "no recovery within --drain-timeout: \(text)", exitStatus: 1)
+                throw ToolFailure(1, "no recovery within --drain-timeout: \(text)")
             }
             try pause(milliseconds: 200)
         }
     }
 
     /// Fails if a node crashes, or a signal arrives.
-    func pause(milliseconds: Int) throws(BenchFailure) {
+    func pause(milliseconds: Int) throws(ToolFailure) {
         let end = SystemClock.monotonicMilliseconds + Int64(milliseconds)
         repeat {
             if let signal = interruption?.next(), signal != 0 {
-                throw BenchFailure(description: "interrupted", exitStatus: 128 + signal)
+                throw ToolFailure(128 + signal, "interrupted")
             }
             try processes.checkRunning()
             MachineFacts.pause(milliseconds: 50)
         } while SystemClock.monotonicMilliseconds < end
     }
 
-    func waitUntilReady() throws(BenchFailure) {
+    func waitUntilReady() throws(ToolFailure) {
         for member in steadyMembers { try ask(member, [["A2.READY"]]) }
     }
 
     /// Until every node follows the plan of all founders, and has finished its moves.
-    func waitUntilPlaced() throws(BenchFailure) {
+    func waitUntilPlaced() throws(ToolFailure) {
         for member in members {
-            try wait(patienceFactor: Self.changePatienceFactor) { () throws(BenchFailure) in
+            try wait(patienceFactor: Self.changePatienceFactor) { () throws(ToolFailure) in
                 let info = try readInfo(of: member)
                 let isPlaced =
                     info.integer("a2_peers_up") == Int64(members.count - 1) && info["a2_plan_pending"] == "0"
@@ -209,7 +212,7 @@ final class ChaosCluster {
     }
 
     /// Anti-entropy repairs a divergence, which would hide it. A node counts them only until its process ends.
-    func checkCounters(of member: Member) throws(BenchFailure) {
+    func checkCounters(of member: Member) throws(ToolFailure) {
         let info = try readInfo(of: member)
         for name in ["a2_keys_diverged", "a2_forks"] where (info.integer(name) ?? 0) > 0 {
             board.noteViolation("divergence: node \(member.id) reports \(name):\(info[name] ?? "")")
@@ -223,7 +226,7 @@ final class ChaosCluster {
     }
 
     /// Every other node has to accept writes to many partitions, with each consistency that its region can keep.
-    func checkAvailability(without failed: Member? = nil) throws(BenchFailure) {
+    func checkAvailability(without failed: Member? = nil) throws(ToolFailure) {
         let end = SystemClock.monotonicMilliseconds + Self.unavailableMillisecondsMax
         let writes = (0..<32).map { ["SET", "availability:\($0)", "1"] }
         for member in steadyMembers where member != failed {
@@ -247,7 +250,7 @@ final class ChaosCluster {
     // MARK: Membership
 
     /// The node stops in order, because writes that only a lost disk has could not be accounted for.
-    func lose(_ member: Member) throws(BenchFailure) {
+    func lose(_ member: Member) throws(ToolFailure) {
         try checkCounters(of: member)
         members.removeAll { $0 == member }
         _ = session(member).run("SHUTDOWN")
@@ -256,7 +259,7 @@ final class ChaosCluster {
         for other in members { try ask(other, [["CONFIG", "SET", "replace-after", Self.replaceAfterSeconds]]) }
         try checkAvailability()
         for other in members where members(inRegion: slots[other.slot].region).count >= copies {
-            try wait { () throws(BenchFailure) in
+            try wait { () throws(ToolFailure) in
                 try readInfo(of: other)["a2_partitions_short"] == "0"
                     ? nil : "node \(other.id) sees partitions without a substitute"
             }
@@ -272,7 +275,7 @@ final class ChaosCluster {
         members.filter { members(inRegion: slots[$0.slot].region).count >= max(layout.nodesPerRegion, 2) }
     }
 
-    func join(_ slot: ChaosSlot) throws(BenchFailure) -> Member {
+    func join(_ slot: ChaosSlot) throws(ToolFailure) -> Member {
         precondition(change == nil, "two changes of membership at once")
         let member = admit(slot)
         change = .joining(member)
@@ -280,7 +283,7 @@ final class ChaosCluster {
         return member
     }
 
-    func leave(_ member: Member) throws(BenchFailure) {
+    func leave(_ member: Member) throws(ToolFailure) {
         precondition(change == nil, "two changes of membership at once")
         change = .leaving(member, rejoinCount: rejoinCount(of: member))
         try ask(member, [["A2.LEAVE"]])
@@ -291,13 +294,13 @@ final class ChaosCluster {
         processes.logLines(of: "\(member.id)").count { $0.contains("it had left the cluster and rejoins") }
     }
 
-    func finishChange() throws(BenchFailure) {
-        try wait(patienceFactor: Self.changePatienceFactor) { () throws(BenchFailure) in try advanceChange() }
+    func finishChange() throws(ToolFailure) {
+        try wait(patienceFactor: Self.changePatienceFactor) { () throws(ToolFailure) in try advanceChange() }
     }
 
     /// Returns what the change still waits for. Stops a node that has left.
     @discardableResult
-    func advanceChange() throws(BenchFailure) -> String? {
+    func advanceChange() throws(ToolFailure) -> String? {
         switch change {
         case nil: return nil
         case .joining(let member):
@@ -324,11 +327,10 @@ final class ChaosCluster {
         return nil
     }
 
-    private func role(of member: Member, at other: Member) throws(BenchFailure) -> String? {
-        let replies = try ask(other, [["A2.PEERS"], ["A2.KEYSPACE", "LIST"]])
+    private func role(of member: Member, at other: Member) throws(ToolFailure) -> String? {
+        let replies = try ask(other, [[PeerReading.command], ["A2.KEYSPACE", "LIST"]])
         let id = Int64(member.id)
-        let rows = (replies[0].elements ?? []).filter { $0["id"]?.integer == id }
-        if rows.contains(where: { ["member", "joining"].contains($0["membership"]?.text) }) { return "a member" }
+        if PeerReading.all(in: replies[0]).contains(where: { $0.id == id && $0.isPresent }) { return "a member" }
         let voters = (replies[1].elements ?? []).flatMap { $0["voters"]?.elements ?? [] }
         return voters.contains { $0["node"]?.integer == id } ? "a voter" : nil
     }

@@ -4,6 +4,7 @@ import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESPClient
+import A2ToolSupport
 
 final class ChaosSchedule {
     struct Event {
@@ -48,7 +49,7 @@ final class ChaosSchedule {
     var hasUsedEveryFault: Bool { faults.allSatisfy { fault in events.contains { $0.fault == fault } } }
 
     /// No node can leave while a member is away, so the later rounds do not change the membership.
-    func loseMember() throws(BenchFailure) {
+    func loseMember() throws(ToolFailure) {
         try cluster.finishChange()
         try cluster.waitUntilPlaced()
         guard let member = cluster.members.filter(cluster.isRedundant).randomElement(using: &random) else {
@@ -61,7 +62,7 @@ final class ChaosSchedule {
         for _ in 0..<Self.roundsAfterLossMin { try runRound() }
     }
 
-    func runRound() throws(BenchFailure) {
+    func runRound() throws(ToolFailure) {
         try cluster.pause(milliseconds: 500 + random.below(1500))
         if faults.isEmpty { return }
         var chosen: Set<ChaosFault> = []
@@ -101,7 +102,7 @@ final class ChaosSchedule {
     }
 
     /// A join needs a vacant slot and a leave a dispensable node, so the opposite change may have to come first.
-    private func changeMembership(_ fault: ChaosFault) throws(BenchFailure) {
+    private func changeMembership(_ fault: ChaosFault) throws(ToolFailure) {
         try cluster.finishChange()
         let isPossible = fault == .join ? !cluster.vacantSlots.isEmpty : !cluster.dispensableMembers.isEmpty
         for step in isPossible ? [fault] : [fault == .join ? .leave : .join, fault] {
@@ -126,7 +127,7 @@ final class ChaosSchedule {
         return fault == .kill && roll == 0 ? members : isRegional ? region : [one]
     }
 
-    private func begin(_ fault: ChaosFault, _ victims: [Member]) throws(BenchFailure) {
+    private func begin(_ fault: ChaosFault, _ victims: [Member]) throws(ToolFailure) {
         switch fault {
         case .kill, .pause:
             note(fault, victims)
@@ -158,7 +159,7 @@ final class ChaosSchedule {
         }
     }
 
-    private func end(_ fault: ChaosFault, _ victims: [Member]) throws(BenchFailure) {
+    private func end(_ fault: ChaosFault, _ victims: [Member]) throws(ToolFailure) {
         switch fault {
         case .kill: for member in victims { try cluster.start(member) }
         case .pause: for member in victims { cluster.processes.resume(member.id) }
@@ -175,7 +176,7 @@ final class ChaosSchedule {
     }
 
     /// A node has preallocated log segments, so it notices a full disk only once they are used up. Returns whether it has.
-    private func fillDisk(of member: Member) throws(BenchFailure) -> Bool {
+    private func fillDisk(of member: Member) throws(ToolFailure) -> Bool {
         try cluster.ask(member, [["A2.DEBUG", "DISK", "FULL"]])
         let session = cluster.session(member)
         let ballast = String(repeating: "x", count: 50_000)
@@ -188,7 +189,7 @@ final class ChaosSchedule {
     }
 
     /// Returns the number of values that are on disk soon afterwards.
-    private func exhaustMemory(of victims: [Member]) throws(BenchFailure) -> Int64 {
+    private func exhaustMemory(of victims: [Member]) throws(ToolFailure) -> Int64 {
         try setMemory(of: victims, "64kb")
         try cluster.pause(milliseconds: 500)
         var count: Int64 = 0
@@ -196,14 +197,14 @@ final class ChaosSchedule {
         return count
     }
 
-    private func setMemory(of victims: [Member], _ limit: String) throws(BenchFailure) {
+    private func setMemory(of victims: [Member], _ limit: String) throws(ToolFailure) {
         for member in victims { try cluster.ask(member, [["CONFIG", "SET", "maxmemory", limit]]) }
     }
 
-    private func setLinks(of victims: [Member], _ state: [String]) throws(BenchFailure) {
+    private func setLinks(of victims: [Member], _ state: [String]) throws(ToolFailure) {
         for member in cluster.members {
             for other in cluster.members where victims.contains(other) != victims.contains(member) {
-                try cluster.wait { () throws(BenchFailure) in
+                try cluster.wait { () throws(ToolFailure) in
                     let outcome = cluster.session(member).run([["A2.LINK", "\(other.id)"] + state])
                     // The node may not know a joiner yet, or a leaver any more.
                     if case .refused = outcome, outcome.problem == "ERR no such peer" { return nil }

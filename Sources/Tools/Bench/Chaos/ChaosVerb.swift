@@ -5,6 +5,7 @@ import A2LoadGenerator
 import A2OS
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 struct ChaosVerb {
     private let options: BenchOptions
@@ -23,7 +24,7 @@ struct ChaosVerb {
             hasMemoryFaults: board.hasMemoryFaults)
     }
 
-    func run() throws(BenchFailure) -> Int32 {
+    func run() throws(ToolFailure) -> Int32 {
         let layout = options.localLayout ?? LocalCluster.Layout(regions: 3, nodesPerRegion: 3)
         options.show(
             "seed \(options.seed), \(layout.regions)x\(layout.nodesPerRegion) nodes, \(options.chaos.copies) copies\n")
@@ -33,11 +34,11 @@ struct ChaosVerb {
         var report = ChaosReport(seed: options.seed)
         do {
             let start = SystemClock.monotonicNanoseconds
-            try withClients(cluster) { () throws(BenchFailure) in try disturb(cluster, schedule) }
+            try withClients(cluster) { () throws(ToolFailure) in try disturb(cluster, schedule) }
             for anomaly in options.chaos.planted { try plant(anomaly, cluster) }
             try audit(cluster, startNanoseconds: start, into: &report)
         } catch {
-            guard error.exitStatus == 1 else { throw error }
+            guard error.status == 1 else { throw error }
             report.otherFailures.append(error.description)
         }
         report.events = schedule.events
@@ -47,14 +48,14 @@ struct ChaosVerb {
         return report.isPassed ? 0 : 1
     }
 
-    private func prepare(_ cluster: ChaosCluster) throws(BenchFailure) {
+    private func prepare(_ cluster: ChaosCluster) throws(ToolFailure) {
         try cluster.waitUntilReady()
         try cluster.waitUntilPlaced()
         let first = cluster.members[0]
         let password = cluster.slots[0].administrator.password ?? ""
         let rights = ["on", ">" + password, "~\(LedgerKey.prefix)*", "+@all", "-@dangerous"]
         try cluster.ask(first, [["ACL", "SETUSER", ChaosSlot.user] + rights])
-        try cluster.wait { () throws(BenchFailure) in
+        try cluster.wait { () throws(ToolFailure) in
             // An attempt that timed out may still have created it.
             let creation = cluster.session(first).run("A2.KEYSPACE", "CREATE", "chaos", "PREFIX", strong.prefix)
             if cluster.session(first).run("A2.GET", strong.prefix).problem == nil { return nil }
@@ -63,7 +64,7 @@ struct ChaosVerb {
         for member in cluster.members { try cluster.ask(member, [["A2.GET", strong.prefix]]) }
     }
 
-    private func disturb(_ cluster: ChaosCluster, _ schedule: ChaosSchedule) throws(BenchFailure) {
+    private func disturb(_ cluster: ChaosCluster, _ schedule: ChaosSchedule) throws(ToolFailure) {
         let milliseconds = Int64((options.durationSeconds ?? Self.defaultSeconds) * 1000)
         var round = 0
         var losesMember = options.chaos.faults.contains(.lose)
@@ -84,7 +85,7 @@ struct ChaosVerb {
         } while schedule.elapsedMilliseconds < milliseconds || !schedule.hasUsedEveryFault
         try cluster.finishChange()
         // A run without any reply would prove nothing.
-        try cluster.wait { () throws(BenchFailure) in
+        try cluster.wait { () throws(ToolFailure) in
             let hasWrite = board.ledger.withLock { $0.entries.values.contains { $0.values.contains(.present) } }
             let hasStrongCall = strong.recorder.contents.calls.values.joined().contains { $0.reply != nil }
             return hasWrite && hasStrongCall ? nil : "the clients get no replies"
@@ -92,7 +93,7 @@ struct ChaosVerb {
     }
 
     /// Runs the clients of every slot until `body` returns.
-    private func withClients(_ cluster: ChaosCluster, _ body: () throws(BenchFailure) -> Void) throws(BenchFailure) {
+    private func withClients(_ cluster: ChaosCluster, _ body: () throws(ToolFailure) -> Void) throws(ToolFailure) {
         var threads = [Thread]()
         var seeds = SeededRandom(seed: ~options.seed)
         defer {
@@ -127,7 +128,7 @@ struct ChaosVerb {
 
     private func startClient(
         on slot: ChaosSlot, percent: Int, _ layout: LocalCluster.Layout, _ make: @escaping @Sendable () -> () -> Void
-    ) throws(BenchFailure) -> Thread {
+    ) throws(ToolFailure) -> Thread {
         let board = board
         let interval = 100_000 * layout.nodeCount / (percent * options.chaos.callsPerSecond)
         do {
@@ -144,18 +145,18 @@ struct ChaosVerb {
                     }
                 }
             }
-        } catch { throw BenchFailure(description: error.description, exitStatus: 70) }
+        } catch { throw ToolFailure(70, error.description) }
     }
 
     /// Changes the data without the knowledge of the client that is checked.
-    private func plant(_ anomaly: PlantedAnomaly, _ cluster: ChaosCluster) throws(BenchFailure) {
+    private func plant(_ anomaly: PlantedAnomaly, _ cluster: ChaosCluster) throws(ToolFailure) {
         let member = cluster.members[0]
         let slot = cluster.slots[member.slot]
         switch anomaly {
         case .lostWrite:
             let client = ChaosClient(.ordinary, slot: slot, region: [], board, seed: options.seed)
             var removal: [String]?
-            try cluster.wait { () throws(BenchFailure) in
+            try cluster.wait { () throws(ToolFailure) in
                 removal =
                     removal ?? client.add(.set).flatMap { $0.key.removal(of: $0.element, pads: board.hasMemoryFaults) }
                 let isRemoved = removal.map { cluster.session(member).run([$0]).lastReply?.integer == 1 } ?? false
@@ -166,8 +167,8 @@ struct ChaosVerb {
             let register = ObjectID(kind: .register, number: -1)
             let old = strong.recorder.uniqueValue()
             let new = strong.recorder.uniqueValue()
-            func call(_ operation: Operation) throws(BenchFailure) {
-                try cluster.wait { () throws(BenchFailure) in
+            func call(_ operation: Operation) throws(ToolFailure) {
+                try cluster.wait { () throws(ToolFailure) in
                     client.call(operation, on: register) ? nil : "cannot plant a stale read"
                 }
             }
@@ -179,7 +180,7 @@ struct ChaosVerb {
     }
 
     private func audit(_ cluster: ChaosCluster, startNanoseconds: Int64, into report: inout ChaosReport)
-        throws(BenchFailure)
+        throws(ToolFailure)
     {
         let audit = ChaosAudit(
             regions: (0..<cluster.layout.regions).map { cluster.members(inRegion: $0).map(\.id) },

@@ -4,6 +4,7 @@ import A2LoadGenerator
 import A2OS
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 struct ConvergeNode: Sendable {
     let target: LoadTarget
@@ -14,7 +15,7 @@ struct ConvergeNode: Sendable {
     /// The node holds only some partitions.
     let isSpread: Bool
 
-    init(_ target: LoadTarget, number: Int) throws(BenchFailure) {
+    init(_ target: LoadTarget, number: Int) throws(ToolFailure) {
         self.target = target
         let connection = try ControlConnection(target)
         let info = try connection.call("INFO", "everything")
@@ -28,8 +29,8 @@ struct ConvergeNode: Sendable {
 struct ConvergeConnections {
     let all: [ControlConnection]
 
-    init(_ nodes: [ConvergeNode], timeoutMilliseconds: Int = 10_000) throws(BenchFailure) {
-        all = try nodes.map { node throws(BenchFailure) in
+    init(_ nodes: [ConvergeNode], timeoutMilliseconds: Int = 10_000) throws(ToolFailure) {
+        all = try nodes.map { node throws(ToolFailure) in
             try ControlConnection(node.target, timeoutMilliseconds: timeoutMilliseconds)
         }
     }
@@ -37,7 +38,7 @@ struct ConvergeConnections {
     /// A node's values of the numbered keys with a prefix; nil for non-numbers.
     static func values(
         _ connection: ControlConnection, prefix: String, count: Int
-    ) throws(BenchFailure) -> [Int64?] {
+    ) throws(ToolFailure) -> [Int64?] {
         var values: [Int64?] = []
         values.reserveCapacity(count)
         for start in stride(from: 0, to: count, by: 500) {
@@ -45,9 +46,7 @@ struct ConvergeConnections {
             for key in start..<min(start + 500, count) { words.append(Array(keyName(prefix, key).utf8)) }
             let reply = try connection.call(words)
             guard let elements = reply.elements, elements.count == words.count - 1 else {
-                throw BenchFailure(
-                    description: "\(connection.target.name): MGET: \(reply.text ?? "an unexpected reply")",
-                    exitStatus: 1)
+                throw ToolFailure(1, "\(connection.target.name): MGET: \(reply.text ?? "an unexpected reply")")
             }
             values += elements.map(\.integer)
         }
@@ -55,7 +54,7 @@ struct ConvergeConnections {
     }
 
     /// Whether all nodes are equal, by digest or, if a node has none, by the values of the keys.
-    func areEqual(_ nodes: [ConvergeNode], prefix: String, count: Int) throws(BenchFailure) -> Bool {
+    func areEqual(_ nodes: [ConvergeNode], prefix: String, count: Int) throws(ToolFailure) -> Bool {
         if nodes.allSatisfy(\.hasDigest), nodes.contains(where: \.isSpread) { return try areCopiesEqual() }
         if nodes.allSatisfy(\.hasDigest) {
             var first: String?
@@ -76,7 +75,7 @@ struct ConvergeConnections {
     }
 
     /// Compares each partition among the nodes that hold it.
-    private func areCopiesEqual() throws(BenchFailure) -> Bool {
+    private func areCopiesEqual() throws(ToolFailure) -> Bool {
         var first: [Int: String] = [:]
         for connection in all {
             guard let digests = try connection.call("A2.DIGEST", "PARTITIONS").elements else { return false }
@@ -94,25 +93,23 @@ struct ConvergeConnections {
     }
 
     /// The backlog of the node furthest behind.
-    func backlog() throws(BenchFailure) -> Backlog {
+    func backlog() throws(ToolFailure) -> Backlog {
         var most = Backlog()
-        for connection in all {
-            for peer in try connection.call("A2.PEERS").elements ?? [] {
-                most.frames = max(most.frames, peer["pending-frames"]?.integer ?? 0)
-                most.bytes = max(most.bytes, peer["pending-bytes"]?.integer ?? 0)
-                most.lagMilliseconds = max(most.lagMilliseconds, peer["lag-ms"]?.integer ?? 0)
-            }
+        for peer in try peers() {
+            most.frames = max(most.frames, peer.pendingFrames)
+            most.bytes = max(most.bytes, peer.pendingBytes)
+            most.lagMilliseconds = max(most.lagMilliseconds, peer.lagMilliseconds ?? 0)
         }
         return most
     }
 
     /// Bytes all nodes have sent each other so far.
-    func bytesSent() throws(BenchFailure) -> Int64 {
-        var sum: Int64 = 0
-        for connection in all {
-            for peer in try connection.call("A2.PEERS").elements ?? [] { sum += peer["bytes-sent"]?.integer ?? 0 }
-        }
-        return sum
+    func bytesSent() throws(ToolFailure) -> Int64 { try peers().reduce(0) { $0 + $1.bytesSent } }
+
+    private func peers() throws(ToolFailure) -> [PeerReading] {
+        var peers: [PeerReading] = []
+        for connection in all { peers += PeerReading.all(in: try connection.call(PeerReading.command)) }
+        return peers
     }
 }
 

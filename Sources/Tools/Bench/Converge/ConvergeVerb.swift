@@ -6,6 +6,7 @@ import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESP
+import A2ToolSupport
 import Synchronization
 
 struct ConvergeVerb {
@@ -42,7 +43,7 @@ struct ConvergeVerb {
         return plan
     }
 
-    func run() throws(BenchFailure) -> Int32 {
+    func run() throws(ToolFailure) -> Int32 {
         let plan = plan
         let started = SystemClock.wallMilliseconds
         var nodes: [ConvergeNode] = []
@@ -54,10 +55,10 @@ struct ConvergeVerb {
         for connection in connections.all {
             let values = try ConvergeConnections.values(connection, prefix: prefix, count: plan.shape.keyCount)
             guard values.allSatisfy({ $0 == nil }) else {
-                throw BenchFailure(
-                    description:
-                        "\(connection.target.name) already has keys with the prefix '\(prefix)', which would distort the check: delete them first",
-                    exitStatus: 1)
+                throw ToolFailure(
+                    1,
+                    "\(connection.target.name) already has keys with the prefix '\(prefix)', which would distort the check: delete them first"
+                )
             }
         }
         var servers: [ServerFacts] = []
@@ -68,7 +69,7 @@ struct ConvergeVerb {
         let observer = VisibilityObserver(nodes, prefix: prefix, stepSeconds: options.pollStepSeconds)
         let driver = try PartitionDriver(
             nodes, options.partitions, prefix: prefix, observer: observer, timeoutSeconds: options.drainSeconds)
-        let (result, drained) = try load(plan, observer, driver) { result throws(BenchFailure) in
+        let (result, drained) = try load(plan, observer, driver) { result throws(ToolFailure) in
             try drain(connections, nodes: nodes, plan: plan, result: &result)
         }
         var report = ConvergeReport(options: options, nodes: nodes, result: result, pairs: observer.results)
@@ -92,27 +93,27 @@ struct ConvergeVerb {
     /// Runs the load, the observer and the network partitions on their own threads, then `drain`.
     private func load(
         _ plan: LoadPlan, _ observer: VisibilityObserver, _ driver: PartitionDriver,
-        drain: (inout LoadResult) throws(BenchFailure) -> Drain
-    ) throws(BenchFailure) -> (LoadResult, Drain) {
+        drain: (inout LoadResult) throws(ToolFailure) -> Drain
+    ) throws(ToolFailure) -> (LoadResult, Drain) {
         let board = RunBoard(plan)
         var helpers: [Thread] = []
         do {
             helpers.append(
                 try Thread.start(name: "bench-observer") {
-                    do throws(BenchFailure) { try observer.observe(board) } catch { board.fail(error) }
+                    do throws(ToolFailure) { try observer.observe(board) } catch { board.fail(error) }
                 })
             helpers.append(
                 try Thread.start(name: "bench-links") {
-                    do throws(BenchFailure) { try driver.drive(board) } catch { board.fail(error) }
+                    do throws(ToolFailure) { try driver.drive(board) } catch { board.fail(error) }
                 })
         } catch {
             board.stopNow()
-            throw BenchFailure(description: "\(error)", exitStatus: 70)
+            throw ToolFailure(70, "\(error)")
         }
         var line = LiveLine()
         defer { line.clear() }
-        let result: Result<(LoadResult, Drain), BenchFailure>
-        do throws(BenchFailure) {
+        let result: Result<(LoadResult, Drain), ToolFailure>
+        do throws(ToolFailure) {
             var loaded = try LoadRun.run(plan, interruption: interruption, board: board) { line.show($0) }
             let drained = try drain(&loaded)
             result = .success((loaded, drained))
@@ -128,7 +129,7 @@ struct ConvergeVerb {
     /// Waits until all nodes are equal, and also reports the duration of the last check.
     private func drain(
         _ connections: ConvergeConnections, nodes: [ConvergeNode], plan: LoadPlan, result: inout LoadResult
-    ) throws(BenchFailure) -> Drain {
+    ) throws(ToolFailure) -> Drain {
         let start = result.endNanoseconds
         while true {
             let asked = SystemClock.monotonicNanoseconds
@@ -145,7 +146,7 @@ struct ConvergeVerb {
         }
     }
 
-    private func clear(_ connection: ControlConnection, _ keys: Int, _ nodes: Int) throws(BenchFailure) {
+    private func clear(_ connection: ControlConnection, _ keys: Int, _ nodes: Int) throws(ToolFailure) {
         for start in stride(from: 0, to: keys, by: 500) {
             let names = (start..<min(start + 500, keys)).map { Array(keyName(prefix, $0).utf8) }
             _ = try connection.call([Array("DEL".utf8)] + names)
@@ -154,7 +155,7 @@ struct ConvergeVerb {
         _ = try connection.call([Array("DEL".utf8)] + markers)
     }
 
-    private func conclude(_ report: ConvergeReport, _ started: Int64) throws(BenchFailure) -> Int32 {
+    private func conclude(_ report: ConvergeReport, _ started: Int64) throws(ToolFailure) -> Int32 {
         if let path = options.jsonPath {
             let run = RunJSON.run(report.result, percentiles: options.percentiles, serverCPU: report.serverCPU)
             let document = RunJSON.document(

@@ -4,6 +4,7 @@ import A2LoadGenerator
 import A2OS
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 import Synchronization
 
 final class PartitionDriver: Sendable {
@@ -27,7 +28,7 @@ final class PartitionDriver: Sendable {
     init(
         _ nodes: [ConvergeNode], _ plans: [PartitionPlan], prefix: String, observer: VisibilityObserver,
         timeoutSeconds: Double
-    ) throws(BenchFailure) {
+    ) throws(ToolFailure) {
         for id in plans.flatMap({ $0.left + $0.right }) where !nodes.contains(where: { $0.id == id }) {
             let known = nodes.map { "\($0.id)" }.joined(separator: ", ")
             throw BenchOptions.usage("--partition: none of the targets is node \(id); they are \(known)")
@@ -43,7 +44,7 @@ final class PartitionDriver: Sendable {
     var peak: ConvergeConnections.Backlog { found.withLock { $0.peak } }
 
     /// Runs until the load ends, and heals every partition before returning.
-    func drive(_ board: RunBoard) throws(BenchFailure) {
+    func drive(_ board: RunBoard) throws(ToolFailure) {
         let connections = try ConvergeConnections(nodes)
         while board.startNanoseconds == 0, !board.isStopped { Pause.seconds(0.002) }
         var current: Outcome?
@@ -58,7 +59,7 @@ final class PartitionDriver: Sendable {
 
     private func drive(
         _ board: RunBoard, _ connections: ConvergeConnections, _ current: inout Outcome?
-    ) throws(BenchFailure) {
+    ) throws(ToolFailure) {
         var waiting = plans
         while board.finishedCount < board.plan.threads, !board.isStopped {
             let elapsed = Double(SystemClock.monotonicNanoseconds - board.startNanoseconds) / 1e9
@@ -95,7 +96,7 @@ final class PartitionDriver: Sendable {
     /// Sets every link across the partition, at both ends.
     private func set(
         _ plan: PartitionPlan, _ state: String, _ connections: ConvergeConnections
-    ) throws(BenchFailure) {
+    ) throws(ToolFailure) {
         for (side, others) in [(plan.left, plan.right), (plan.right, plan.left)] {
             for (number, node) in nodes.enumerated() where side.contains(node.id) {
                 for other in others { try connections.all[number].setLink(to: other, state) }
@@ -106,7 +107,7 @@ final class PartitionDriver: Sendable {
     /// Heals the partition, and waits until each side has the other's writes.
     private func finish(
         _ outcome: Outcome, _ connections: ConvergeConnections, _ board: RunBoard
-    ) throws(BenchFailure) {
+    ) throws(ToolFailure) {
         var outcome = outcome
         var markers: [(to: Int, keys: [[UInt8]])] = []
         for (from, node) in nodes.enumerated() {

@@ -7,6 +7,7 @@ import A2LoadGenerator
 import A2OS
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 import Synchronization
 
 final class VisibilityObserver: Sendable {
@@ -56,7 +57,7 @@ final class VisibilityObserver: Sendable {
     }
 
     /// Runs until the load has ended.
-    func observe(_ board: RunBoard) throws(BenchFailure) {
+    func observe(_ board: RunBoard) throws(ToolFailure) {
         Thread.keepTimersPrecise()
         let connections = try ConvergeConnections(nodes)
         var sequence: Int64 = 0
@@ -76,13 +77,12 @@ final class VisibilityObserver: Sendable {
 
     private func observe(
         _ number: Int, sequence: Int64, connections: ConvergeConnections, board: RunBoard
-    ) throws(BenchFailure) {
+    ) throws(ToolFailure) {
         let (from, to) = pairs.withLock { ($0[number].from, $0[number].to) }
         if isCut(from, to) { return }
         let key = "\(prefix)visible:\(from):\(to)"
         if case .error(let text) = try connections.all[from].call("SET", key, "\(sequence)") {
-            throw BenchFailure(
-                description: "\(nodes[from].target.name): \(String(decoding: text, as: UTF8.self))", exitStatus: 1)
+            throw ToolFailure(1, "\(nodes[from].target.name): \(String(decoding: text, as: UTF8.self))")
         }
         let written = SystemClock.monotonicNanoseconds
         var asked = written

@@ -4,6 +4,7 @@ import A2LoadGenerator
 import A2OS
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 enum Fault: String, CaseIterable, Sendable {
     case kill, pause, cut, handover, outage
@@ -34,7 +35,7 @@ final class FaultInjector {
         random = SeededRandom(seed: seed)
     }
 
-    func begin(_ fault: Fault) throws(BenchFailure) {
+    func begin(_ fault: Fault) throws(ToolFailure) {
         precondition(current == nil, "two faults at once")
         let owner = ownerIndex()
         let victims = victims(of: fault, owner: owner)
@@ -51,7 +52,7 @@ final class FaultInjector {
         }
     }
 
-    func end() throws(BenchFailure) {
+    func end() throws(ToolFailure) {
         guard let (fault, victims) = current else { return }
         current = nil
         switch fault {
@@ -86,7 +87,7 @@ final class FaultInjector {
         _ = try? ControlConnection(nodes[0].target).call("A2.KEYSPACE", "OWNER", keyspace, owner)
     }
 
-    private func setLinks(of victims: [Int], _ state: String) throws(BenchFailure) {
+    private func setLinks(of victims: [Int], _ state: String) throws(ToolFailure) {
         for (index, node) in nodes.enumerated() {
             let connection = try ControlConnection(node.target)
             for other in nodes.indices where victims.contains(other) != victims.contains(index) {

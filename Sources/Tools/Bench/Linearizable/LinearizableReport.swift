@@ -2,6 +2,7 @@
 import A2Base
 import A2Linearizability
 import A2LoadGenerator
+import A2ToolSupport
 
 struct LinearizableReport {
     private struct KindTotals {
@@ -26,8 +27,8 @@ struct LinearizableReport {
 
     init(
         _ history: HistoryRecorder.Contents, faults: [FaultInjector.Event], unread: Int, startNanoseconds: Int64,
-        nodeIDs: [Int], seed: UInt64, checkInterruption: () throws(BenchFailure) -> Void
-    ) throws(BenchFailure) {
+        nodeIDs: [Int], seed: UInt64, checkInterruption: () throws(ToolFailure) -> Void
+    ) throws(ToolFailure) {
         self.history = history
         self.faults = faults
         self.unread = unread

@@ -6,6 +6,7 @@ import A2LoadGenerator
 import A2OS
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 import Synchronization
 
 struct LinearizableVerb {
@@ -21,8 +22,8 @@ struct LinearizableVerb {
         let isSet = Atomic(false)
     }
 
-    func run() throws(BenchFailure) -> Int32 {
-        let cluster = try options.localLayout.map { layout throws(BenchFailure) in try LocalCluster(layout) }
+    func run() throws(ToolFailure) -> Int32 {
+        let cluster = try options.localLayout.map { layout throws(ToolFailure) in try LocalCluster(layout) }
         let targets = cluster?.targets ?? options.targets
         try waitUntilReady(cluster)
         var nodes: [ConvergeNode] = []
@@ -38,7 +39,7 @@ struct LinearizableVerb {
         )
 
         let start = SystemClock.monotonicNanoseconds
-        let signal = try withClients(targets, setup) { () throws(BenchFailure) in try injectFaults(injector, cluster) }
+        let signal = try withClients(targets, setup) { () throws(ToolFailure) in try injectFaults(injector, cluster) }
         if signal != 0 { return 128 + signal }
         let unread = try readEveryObject(targets, setup)
         try cluster?.checkRunning()
@@ -51,7 +52,7 @@ struct LinearizableVerb {
     }
 
     /// Returns the name of the strong keyspace that the keys are in. Without --key-prefix it creates one.
-    private func prepareKeyspace(named name: String, prefix: String, on target: LoadTarget) throws(BenchFailure)
+    private func prepareKeyspace(named name: String, prefix: String, on target: LoadTarget) throws(ToolFailure)
         -> String?
     {
         let connection = try ControlConnection(target, timeoutMilliseconds: 30_000)
@@ -61,17 +62,16 @@ struct LinearizableVerb {
         }
         let database = "\(target.endpoint.database)"
         if let error = try connection.call("A2.KEYSPACE", "CREATE", name, "DB", database, "PREFIX", prefix).errorText {
-            throw BenchFailure(
-                description: "\(target.name): cannot create a keyspace: \(error); --key-prefix tests keys without one",
-                exitStatus: 1)
+            throw ToolFailure(
+                1, "\(target.name): cannot create a keyspace: \(error); --key-prefix tests keys without one")
         }
         return name
     }
 
     /// Runs the clients, each on a thread of its own, until `body` returns.
     private func withClients(
-        _ targets: [LoadTarget], _ setup: CheckedClient.Setup, _ body: () throws(BenchFailure) -> Int32
-    ) throws(BenchFailure) -> Int32 {
+        _ targets: [LoadTarget], _ setup: CheckedClient.Setup, _ body: () throws(ToolFailure) -> Int32
+    ) throws(ToolFailure) -> Int32 {
         let stop = StopFlag()
         let seed = options.seed
         var threads: [Thread] = []
@@ -87,13 +87,13 @@ struct LinearizableVerb {
                     while !stop.isSet.load(ordering: .relaxed) { client.makeRandomCall() }
                 }
                 threads.append(thread)
-            } catch { throw BenchFailure(description: error.description, exitStatus: 70) }
+            } catch { throw ToolFailure(70, error.description) }
         }
         return try body()
     }
 
     /// Takes the faults in turn until the time is over and each has occurred. Returns the signal that interrupted it, or 0.
-    private func injectFaults(_ injector: FaultInjector, _ cluster: LocalCluster?) throws(BenchFailure) -> Int32 {
+    private func injectFaults(_ injector: FaultInjector, _ cluster: LocalCluster?) throws(ToolFailure) -> Int32 {
         let faults = options.faults ?? (cluster == nil ? [] : Fault.allCases)
         let seconds = options.durationSeconds ?? Self.defaultSeconds
         guard !faults.isEmpty else { return sleep(seconds: seconds) }
@@ -122,21 +122,20 @@ struct LinearizableVerb {
     }
 
     /// The failure, unlike an exit, stops the local nodes and drops the keyspace.
-    func checkInterruption() throws(BenchFailure) {
+    func checkInterruption() throws(ToolFailure) {
         guard let signal = interruption?.next(), signal != 0 else { return }
-        throw BenchFailure(description: "interrupted before the verdict", exitStatus: 128 + signal)
+        throw ToolFailure(128 + signal, "interrupted before the verdict")
     }
 
-    private func waitUntilReady(_ cluster: LocalCluster?) throws(BenchFailure) {
+    private func waitUntilReady(_ cluster: LocalCluster?) throws(ToolFailure) {
         let end = SystemClock.monotonicMilliseconds + Int64(options.drainSeconds * 1000)
         for target in cluster?.targets ?? [] {
             while case let reply = try? ControlConnection(target).call("A2.READY"), reply?.text != "OK" {
                 try cluster?.checkRunning()
                 try checkInterruption()
                 guard SystemClock.monotonicMilliseconds < end else {
-                    throw BenchFailure(
-                        description: "\(target.name) is not ready: \(reply?.text ?? "it does not answer")",
-                        exitStatus: 1)
+                    throw ToolFailure(
+                        1, "\(target.name) is not ready: \(reply?.text ?? "it does not answer")")
                 }
                 MachineFacts.pause(milliseconds: 50)
             }
@@ -145,7 +144,7 @@ struct LinearizableVerb {
 
     /// Reads each object through each node, which reveals a lost write that no client looked for. Returns the number
     /// of reads that got no reply in time.
-    func readEveryObject(_ targets: [LoadTarget], _ setup: CheckedClient.Setup) throws(BenchFailure) -> Int {
+    func readEveryObject(_ targets: [LoadTarget], _ setup: CheckedClient.Setup) throws(ToolFailure) -> Int {
         let end = SystemClock.monotonicMilliseconds + Int64(options.drainSeconds * 1000)
         let objects = setup.recorder.contents.calls.keys
         var unread = 0

@@ -1,6 +1,7 @@
 /// The nodes of `a2 bench linearizable --local`. Use it from the main thread.
 import A2LoadGenerator
 import A2RESPClient
+import A2ToolSupport
 
 final class LocalCluster {
     struct Layout: Equatable, Sendable {
@@ -34,16 +35,16 @@ final class LocalCluster {
     /// Node `index` has the id `index + 1`.
     var targets: [LoadTarget] { ports.prefix(layout.nodeCount).map { LoadTarget(Endpoint(port: $0)) } }
 
-    init(_ layout: Layout) throws(BenchFailure) {
+    init(_ layout: Layout) throws(ToolFailure) {
         self.layout = layout
-        processes = try NodeProcesses()
+        processes = try NodeProcesses(tool: "bench")
         ports = try NodeProcesses.freePorts(layout.nodeCount * 2)
         for index in 0..<layout.nodeCount { try start(index) }
     }
 
-    func start(_ index: Int) throws(BenchFailure) {
+    func start(_ index: Int) throws(ToolFailure) {
         try processes.start(
-            index + 1, region: index / layout.nodesPerRegion, peerPort: ports[layout.nodeCount + index],
+            index + 1, region: "region-\(index / layout.nodesPerRegion + 1)", peerPort: ports[layout.nodeCount + index],
             peers: ports.suffix(layout.nodeCount), ["--port", "\(ports[index])"])
     }
 
@@ -53,5 +54,5 @@ final class LocalCluster {
 
     func resume(_ index: Int) { processes.resume(index + 1) }
 
-    func checkRunning() throws(BenchFailure) { try processes.checkRunning() }
+    func checkRunning() throws(ToolFailure) { try processes.checkRunning() }
 }

@@ -2,6 +2,7 @@
 import A2LoadGenerator
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 struct ApplicationWorkload: Sendable {
     let name: String
@@ -66,7 +67,7 @@ struct ApplicationWorkload: Sendable {
 
 extension CommandTemplate {
     /// A line in the quoting of the console. The blanks of `{rand A B}` need no quotes.
-    init(line: String, name: String? = nil) throws(BenchFailure) {
+    init(line: String, name: String? = nil) throws(ToolFailure) {
         guard let parts = Quoting.words(of: line) else { throw BenchOptions.usage("unbalanced quotes in: \(line)") }
         var words: [String] = []
         var isInPlaceholder = false

@@ -3,15 +3,16 @@ import A2Base
 import A2LoadGenerator
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 extension LoadPlan {
     /// The same load on the primaries of the first target's cluster; nil if that server has no slots.
-    func routedBySlot() throws(BenchFailure) -> LoadPlan? {
+    func routedBySlot() throws(ToolFailure) -> LoadPlan? {
         let first = targets[0]
         let connection = try ControlConnection(first)
         let reply = try connection.call("CLUSTER", "SLOTS")
         if let error = reply.errorText, !error.hasPrefix("ERR") {
-            throw BenchFailure(description: "\(first.name): CLUSTER SLOTS: \(error)", exitStatus: 1)
+            throw ToolFailure(1, "\(first.name): CLUSTER SLOTS: \(error)")
         }
         var plan = self
         plan.targets = []
@@ -29,10 +30,9 @@ extension LoadPlan {
         }
         if plan.targets.isEmpty { return nil }
         if let slot = owners.firstIndex(of: nil) {
-            throw BenchFailure(
-                description: "\(first.name) knows no node for slot \(slot): repair the cluster", exitStatus: 1)
+            throw ToolFailure(1, "\(first.name) knows no node for slot \(slot): repair the cluster")
         }
-        let positions = try commands.map { request throws(BenchFailure) in
+        let positions = try commands.map { request throws(ToolFailure) in
             try request.template.keyPosition(asking: connection)
         }
         plan.routes = SlotRoutes(targets: owners.compactMap { $0 }, keyPositions: positions)
@@ -43,7 +43,7 @@ extension LoadPlan {
 
 extension CommandTemplate {
     /// Counted over all commands of the sequence.
-    fileprivate func keyPosition(asking connection: ControlConnection) throws(BenchFailure) -> Int? {
+    fileprivate func keyPosition(asking connection: ControlConnection) throws(ToolFailure) -> Int? {
         var passed = 0
         for arguments in commands where !isInline {
             // Each placeholder becomes the number of its argument, which is valid as a key and as a count.

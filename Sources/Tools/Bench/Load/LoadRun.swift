@@ -3,6 +3,7 @@ import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESPClient
+import A2ToolSupport
 
 /// Ctrl-C and SIGTERM, once for the whole process; before any thread starts.
 final class StopSignals: Sendable {
@@ -97,14 +98,14 @@ enum LoadRun {
     /// Runs `plan` until it ends or a signal arrives.
     static func run(
         _ plan: LoadPlan, interruption: StopSignals?, board given: RunBoard? = nil, watcher: Watcher = { _ in }
-    ) throws(BenchFailure) -> LoadResult {
+    ) throws(ToolFailure) -> LoadResult {
         let board = given ?? RunBoard(plan)
         let workers = try start(plan, board)
         var signal: Int32 = 0
         do {
             signal = try watch(board, interruption, watcher)
         } catch {
-            board.fail(BenchFailure(description: error.description, exitStatus: 70))
+            board.fail(ToolFailure(70, error.description))
         }
         for worker in workers { worker.join() }
         if let failure = board.failure { throw failure }
@@ -112,7 +113,7 @@ enum LoadRun {
     }
 
     /// Starts a plan's threads, which wait for the start time on the board.
-    static func start(_ plan: LoadPlan, _ board: RunBoard) throws(BenchFailure) -> [Thread] {
+    static func start(_ plan: LoadPlan, _ board: RunBoard) throws(ToolFailure) -> [Thread] {
         do {
             _ = ProcessFacts.raiseDescriptorLimit(to: plan.clients * plan.targets.count + 64)
             var resolved: [[SocketAddress]] = []
@@ -129,14 +130,14 @@ enum LoadRun {
                         do {
                             try LoadWorker(plan, board, number: number, addresses: addresses).run()
                         } catch {
-                            board.fail(BenchFailure(description: "\(error)", exitStatus: 70))
+                            board.fail(ToolFailure(70, "\(error)"))
                         }
                     })
             }
             return threads
         } catch {
             board.stopNow()
-            throw BenchFailure(description: error.description, exitStatus: 3)
+            throw ToolFailure(3, error.description)
         }
     }
 

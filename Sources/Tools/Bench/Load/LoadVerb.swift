@@ -4,6 +4,7 @@ import A2LoadGenerator
 import A2OS
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 struct LoadVerb {
     let options: BenchOptions
@@ -23,7 +24,7 @@ struct LoadVerb {
         return plan
     }
 
-    func run() throws(BenchFailure) -> Int32 {
+    func run() throws(ToolFailure) -> Int32 {
         let plan = Self.plan(options)
         var run = RunVerb(options, interruption)
         let status = try run.run([plan])
@@ -45,7 +46,7 @@ struct LoadVerb {
     }
 
     /// Counts the missing keys by name, since DBSIZE would include other keys.
-    private func count(_ plan: LoadPlan) throws(BenchFailure) -> Int {
+    private func count(_ plan: LoadPlan) throws(ToolFailure) -> Int {
         let connection = try ControlConnection(plan.targets[0])
         let batch = 500
         var found: Int64 = 0
@@ -57,7 +58,7 @@ struct LoadVerb {
             }
             let reply = try connection.call(words)
             guard let number = reply.integer else {
-                throw BenchFailure(description: "EXISTS: \(reply.text ?? "an unexpected reply")", exitStatus: 1)
+                throw ToolFailure(1, "EXISTS: \(reply.text ?? "an unexpected reply")")
             }
             found += number
         }

@@ -3,6 +3,7 @@ import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESPClient
+import A2ToolSupport
 
 /// Reads the lines of MONITOR: `1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`.
 struct MonitorLog: ~Copyable {
@@ -114,7 +115,7 @@ struct ReplayVerb {
     let options: BenchOptions
     let interruption: StopSignals?
 
-    func run() throws(BenchFailure) -> Int32 {
+    func run() throws(ToolFailure) -> Int32 {
         let path = options.operands[0]
         let log = MonitorLog(try BenchFiles.read(path))
         if log.skippedLines > 0 {
@@ -122,7 +123,7 @@ struct ReplayVerb {
                 "a2 bench: \(log.skippedLines) lines of \(path) are not MONITOR output and were skipped\n")
         }
         guard !log.load.requests.isEmpty else {
-            throw BenchFailure(description: "\(path) has no requests to send", exitStatus: 5)
+            throw ToolFailure(5, "\(path) has no requests to send")
         }
         var verb = RunVerb(options, interruption)
         return try verb.run([Self.plan(options, log)])

@@ -3,6 +3,7 @@ import A2Base
 import A2LoadGenerator
 import A2OS
 import A2RESPClient
+import A2ToolSupport
 
 struct RunVerb {
     let options: BenchOptions
@@ -20,7 +21,7 @@ struct RunVerb {
         self.interruption = interruption
     }
 
-    mutating func run() throws(BenchFailure) -> Int32 {
+    mutating func run() throws(ToolFailure) -> Int32 {
         if options.isIdle { return try idle() }
         let plans = try self.plans()
         if options.output == .csv { options.show(RunText.csvHeader) }
@@ -28,8 +29,7 @@ struct RunVerb {
             for load in plans where signal == 0 {
                 guard let plan = options.routesBySlot ? try load.routedBySlot() : load else {
                     let name = load.targets[0].name
-                    throw BenchFailure(
-                        description: "\(name) has no slots: it needs cluster-enabled for --cluster", exitStatus: 1)
+                    throw ToolFailure(1, "\(name) has no slots: it needs cluster-enabled for --cluster")
                 }
                 signal = try fill(for: plan)
                 for _ in 0..<options.runs where signal == 0 { try measure(plan) }
@@ -39,13 +39,13 @@ struct RunVerb {
     }
 
     /// Runs given plans once each, as replay does.
-    mutating func run(_ plans: [LoadPlan]) throws(BenchFailure) -> Int32 {
+    mutating func run(_ plans: [LoadPlan]) throws(ToolFailure) -> Int32 {
         if options.output == .csv { options.show(RunText.csvHeader) }
         for plan in plans where signal == 0 { try measure(plan) }
         return try conclude()
     }
 
-    private mutating func conclude() throws(BenchFailure) -> Int32 {
+    private mutating func conclude() throws(ToolFailure) -> Int32 {
         if let path = options.jsonPath {
             let document = RunJSON.document(
                 options, servers: facts, runs: documents, startMilliseconds: startMilliseconds,
@@ -60,7 +60,7 @@ struct RunVerb {
 
     // MARK: Planning
 
-    func plans() throws(BenchFailure) -> [LoadPlan] {
+    func plans() throws(ToolFailure) -> [LoadPlan] {
         let plans = try chosenPlans()
         let templates = plans.flatMap(\.commands).map(\.template)
         if templates.contains(where: \.usesLifetime) != (options.lifetimeSeconds != nil) {
@@ -73,15 +73,14 @@ struct RunVerb {
     }
 
     /// Writes the keys that a workload reads. Returns the signal that has interrupted it, or 0.
-    func fill(for plan: LoadPlan) throws(BenchFailure) -> Int32 {
+    func fill(for plan: LoadPlan) throws(ToolFailure) -> Int32 {
         guard let filling = options.workload?.filling(for: plan) else { return 0 }
         let result = try LoadRun.run(filling, interruption: interruption) { _ in }
         guard let code = result.errors.keys.min(), result.signal == 0 else { return result.signal }
-        throw BenchFailure(
-            description: "\(plan.targets[0].name) answers \(code) while the keys are written", exitStatus: 1)
+        throw ToolFailure(1, "\(plan.targets[0].name) answers \(code) while the keys are written")
     }
 
-    private func chosenPlans() throws(BenchFailure) -> [LoadPlan] {
+    private func chosenPlans() throws(ToolFailure) -> [LoadPlan] {
         if !options.weightedRequests.isEmpty {
             return [plan(options.workload?.name ?? "commands", options.weightedRequests, keyPrefix: "key:")]
         }
@@ -109,7 +108,7 @@ struct RunVerb {
         }.map { plan($0.title, [(options.expiring($0.template), 1)], keyPrefix: $0.keyPrefix) }
     }
 
-    private func missingCommands(_ templates: [CommandTemplate]) throws(BenchFailure) -> Set<String> {
+    private func missingCommands(_ templates: [CommandTemplate]) throws(ToolFailure) -> Set<String> {
         var missing: Set<String> = []
         let names = Set(templates.map(\.commandName)).sorted()
         for target in options.targets { missing.formUnion(try ServerFacts.missing(names, at: target)) }
@@ -125,7 +124,7 @@ struct RunVerb {
         return plan
     }
 
-    private func customPlan() throws(BenchFailure) -> LoadPlan {
+    private func customPlan() throws(ToolFailure) -> LoadPlan {
         do {
             let template = try CommandTemplate(words: options.operands)
             return plan(template.name, [(template, 1)], keyPrefix: "key:")
@@ -156,7 +155,7 @@ struct RunVerb {
 
     // MARK: Running
 
-    private mutating func measure(_ plan: LoadPlan) throws(BenchFailure) {
+    private mutating func measure(_ plan: LoadPlan) throws(ToolFailure) {
         var servers: [ServerFacts] = []
         for target in plan.targets {
             servers.append(ServerFacts(target: target, before: try ServerFacts.read(target), after: nil))
@@ -204,7 +203,7 @@ struct RunVerb {
         }
     }
 
-    private mutating func export(_ result: LoadResult, _ offsetSeconds: Double) throws(BenchFailure) {
+    private mutating func export(_ result: LoadResult, _ offsetSeconds: Double) throws(ToolFailure) {
         guard let path = options.hdrPath else { return }
         if path.hasSuffix(".hgrm") {
             let isOne =
@@ -240,7 +239,7 @@ struct RunVerb {
     // MARK: Idle
 
     /// Connections and nothing else, until the user ends the run.
-    private func idle() throws(BenchFailure) -> Int32 {
+    private func idle() throws(ToolFailure) -> Int32 {
         var connections: [ControlConnection] = []
         _ = ProcessFacts.raiseDescriptorLimit(to: options.clientCount * 2 + 64)
         for number in 0..<options.clientCount {
@@ -260,20 +259,20 @@ struct RunVerb {
 
 enum BenchFiles {
     /// "-" is standard output.
-    static func write(_ text: String, to path: String) throws(BenchFailure) {
+    static func write(_ text: String, to path: String) throws(ToolFailure) {
         if path == "-" { return Terminal.print(text) }
         do {
             try Files.replace(path, with: Array(text.utf8))
         } catch {
-            throw BenchFailure(description: error.description, exitStatus: error.exitStatus)
+            throw ToolFailure(error.exitStatus, error.description)
         }
     }
 
-    static func read(_ path: String) throws(BenchFailure) -> [UInt8] {
+    static func read(_ path: String) throws(ToolFailure) -> [UInt8] {
         do {
             return try Files.read(path)
         } catch {
-            throw BenchFailure(description: error.description, exitStatus: error.exitStatus)
+            throw ToolFailure(error.exitStatus, error.description)
         }
     }
 }

@@ -4,6 +4,7 @@ import A2LoadGenerator
 import A2OS
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 extension InfoText {
     func number(_ name: String) -> Double? { self[name].flatMap { Double($0) } }
@@ -34,7 +35,7 @@ struct ServerFacts: Sendable {
     }
 
     /// INFO, nil where the server has none. The default sections and those a2 adds on request.
-    static func read(_ target: LoadTarget) throws(BenchFailure) -> InfoText? {
+    static func read(_ target: LoadTarget) throws(ToolFailure) -> InfoText? {
         let connection = try ControlConnection(target)
         guard case .bulk(let text) = try info(connection) else { return nil }
         let information = InfoText(String(decoding: text, as: UTF8.self))
@@ -50,20 +51,20 @@ struct ServerFacts: Sendable {
     /// Those that have caused a warning.
     private static let slowServers = Guarded<Set<String>>([])
 
-    private static func info(_ connection: ControlConnection) throws(BenchFailure) -> ReplyValue {
+    private static func info(_ connection: ControlConnection) throws(ToolFailure) -> ReplyValue {
         let reply = try connection.call("INFO", "everything")
         if case .verbatim(_, let text) = reply { return .bulk(text) }
         if case .error(let text) = reply {
             let text = String(decoding: text, as: UTF8.self)
             if text.hasPrefix("NOAUTH") {
-                throw BenchFailure(description: "\(connection.target.name): \(text)", exitStatus: 4)
+                throw ToolFailure(4, "\(connection.target.name): \(text)")
             }
         }
         return reply
     }
 
     /// The commands of `names` that the server does not have.
-    static func missing(_ names: [String], at target: LoadTarget) throws(BenchFailure) -> Set<String> {
+    static func missing(_ names: [String], at target: LoadTarget) throws(ToolFailure) -> Set<String> {
         if names.isEmpty { return [] }
         let connection = try ControlConnection(target)
         let reply = try connection.call((["COMMAND", "INFO"] + names).map { Array($0.utf8) })

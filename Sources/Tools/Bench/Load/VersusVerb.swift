@@ -4,6 +4,7 @@ import A2LoadGenerator
 import A2OS
 import A2Options
 import A2RESPClient
+import A2ToolSupport
 
 struct VersusVerb {
     struct Figures {
@@ -33,13 +34,13 @@ struct VersusVerb {
     let options: BenchOptions
     let interruption: StopSignals?
 
-    func run() throws(BenchFailure) -> Int32 {
+    func run() throws(ToolFailure) -> Int32 {
         for (letter, target) in zip(["A", "B"], options.targets) {
             let information: InfoText? = try ServerFacts.read(target)
             options.show("\(letter) is \(target.name), \(information?.version ?? "unknown")\n")
         }
         let plans = try RunVerb(options, interruption).plans()
-        if plans.isEmpty { throw BenchFailure(description: "no test is left that both servers can run", exitStatus: 1) }
+        if plans.isEmpty { throw ToolFailure(1, "no test is left that both servers can run") }
         var matches = [Match]()
         var signal = Int32(0)
         for plan in plans where signal == 0 { matches.append(try play(plan, &signal)) }
@@ -55,7 +56,7 @@ struct VersusVerb {
         return signal == 0 ? 0 : 128 + signal
     }
 
-    private func play(_ load: LoadPlan, _ signal: inout Int32) throws(BenchFailure) -> Match {
+    private func play(_ load: LoadPlan, _ signal: inout Int32) throws(ToolFailure) -> Match {
         var match = Match(name: load.name)
         options.show("====== \(load.name) ======\n" + Self.row(["round", "A req/s", "B req/s", "A p99", "B p99"]))
         var sides = [load, load]
@@ -66,7 +67,7 @@ struct VersusVerb {
             if signal != 0 { return match }
         }
         if options.routesBySlot, sides.allSatisfy({ $0.routes == nil }) {
-            throw BenchFailure(description: "neither server has slots: leave --cluster out", exitStatus: 1)
+            throw ToolFailure(1, "neither server has slots: leave --cluster out")
         }
         for round in 0...options.rounds {
             var figures = [Figures(), Figures()]
@@ -90,11 +91,10 @@ struct VersusVerb {
     }
 
     /// A server that answers with errors would look fast.
-    private func figures(of result: LoadResult) throws(BenchFailure) -> Figures {
+    private func figures(of result: LoadResult) throws(ToolFailure) -> Figures {
         guard result.errorCount == 0, result.mismatches == 0 else {
             let notes = RunText(result: result, options: options, servers: []).notes.joined(separator: "; ")
-            throw BenchFailure(
-                description: "\(result.plan.targets[0].name) cannot be compared: \(notes)", exitStatus: 1)
+            throw ToolFailure(1, "\(result.plan.targets[0].name) cannot be compared: \(notes)")
         }
         return Figures(
             requestsPerSecond: result.requestsPerSecond,

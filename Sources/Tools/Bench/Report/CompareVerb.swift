@@ -6,6 +6,7 @@ import A2Base
 import A2LoadGenerator
 import A2OS
 import A2Options
+import A2ToolSupport
 
 struct CompareVerb {
     enum Verdict: String, Sendable {
@@ -38,8 +39,8 @@ struct CompareVerb {
 
     let options: BenchOptions
 
-    func run() throws(BenchFailure) -> Int32 {
-        let files = try options.operands.map { path throws(BenchFailure) in try BenchFile(path) }
+    func run() throws(ToolFailure) -> Int32 {
+        let files = try options.operands.map { path throws(ToolFailure) in try BenchFile(path) }
         let rows = try compare(files[0], files[1])
         var failures: [String] = []
         for condition in options.failConditions where !rows.contains(where: { $0.metric == condition.metric }) {
@@ -64,10 +65,10 @@ struct CompareVerb {
     }
 
     /// Every metric of every run that both files have.
-    func compare(_ before: BenchFile, _ after: BenchFile) throws(BenchFailure) -> [Row] {
+    func compare(_ before: BenchFile, _ after: BenchFile) throws(ToolFailure) -> [Row] {
         let names = before.names.filter { after.names.contains($0) }
         guard !names.isEmpty else {
-            throw BenchFailure(description: "the files have no run of the same name", exitStatus: 1)
+            throw ToolFailure(1, "the files have no run of the same name")
         }
         let metrics = Self.metrics + options.failConditions.map(\.metric).filter { !Self.metrics.contains($0) }
         return names.flatMap { name in
@@ -147,27 +148,25 @@ struct BenchFile {
     private let configuration: JSONValue?
     let names: [String]
 
-    init(_ path: String) throws(BenchFailure) {
+    init(_ path: String) throws(ToolFailure) {
         try self.init(text: String(decoding: try BenchFiles.read(path), as: UTF8.self), path: path)
     }
 
-    init(text: String, path: String) throws(BenchFailure) {
+    init(text: String, path: String) throws(ToolFailure) {
         let value: JSONValue
         do {
             value = try JSONReader.read(text)
         } catch {
-            throw BenchFailure(description: "\(path): \(error)", exitStatus: 5)
+            throw ToolFailure(5, "\(path): \(error)")
         }
         guard value["tool"]?.string == "a2 bench", case .integer(let version)? = value["schema_version"] else {
-            throw BenchFailure(description: "\(path) is not the output of a2 bench --json", exitStatus: 5)
+            throw ToolFailure(5, "\(path) is not the output of a2 bench --output")
         }
         guard version == RunJSON.schemaVersion else {
-            throw BenchFailure(
-                description: "\(path) has schema version \(version); this a2 reads \(RunJSON.schemaVersion)",
-                exitStatus: 5)
+            throw ToolFailure(5, "\(path) has schema version \(version); this a2 reads \(RunJSON.schemaVersion)")
         }
         guard case .list(let runs)? = value["runs"], !runs.isEmpty else {
-            throw BenchFailure(description: "\(path) has no runs", exitStatus: 5)
+            throw ToolFailure(5, "\(path) has no runs")
         }
         self.runs = runs
         configuration = value["config"]

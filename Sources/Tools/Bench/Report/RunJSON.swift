@@ -26,7 +26,7 @@ enum RunJSON {
         return head.adding(extra).adding(["failed": .list(failures.map { .text($0) })])
     }
 
-    private static func isSecret(_ name: String) -> Bool { name == "password" || name == "uri" || name == "targets" }
+    private static func isSecret(_ name: String) -> Bool { name == "password" || name == "uri" || name == "node" }
 
     /// A flag that was given more than once has a list of values.
     private static func flags(_ options: BenchOptions) -> JSONValue {

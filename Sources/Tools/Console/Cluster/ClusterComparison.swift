@@ -94,9 +94,31 @@ final class ClusterComparison {
         let omitted = Set(suspects.dropFirst(looked.count)).union(cut)
         result.partitionsOmitted = omitted.count { result.partitions[$0] != .equal }
         if !suspects.isEmpty { result.waitedMilliseconds = SystemClock.monotonicMilliseconds - started }
+        compareKeyspaces(into: &result)
         result.compared = roots()
         result.cluster = cluster
         return result
+    }
+
+    /// The roots include the strong keyspaces, but the partitions do not.
+    private func compareKeyspaces(into result: inout DigestReading) {
+        func digests(of names: [String]) -> [[String?]] {
+            let replies = gatherer.replies(
+                from: places, names.map { Self.request("KEYSPACE", $0) },
+                silenceMilliseconds: gatherer.limits.digestMilliseconds)
+            return names.indices.map { index in places.map { replies[$0]?[index].text } }
+        }
+        let names = cluster.keyspaces.map(\.name)
+        let suspects = zip(names, digests(of: names)).filter { Set($1).count > 1 || $1.contains(nil) }
+        if suspects.isEmpty { return }
+        pause()
+        for ((name, first), second) in zip(suspects, digests(of: suspects.map(\.0))) {
+            if second.contains(nil) {
+                result.keyspacesOmitted.append(name)
+            } else if Set(second).count > 1 {
+                if second == first { result.differingKeyspaces.append(name) } else { result.busyKeyspaces.append(name) }
+            }
+        }
     }
 
     private func rank(_ look: AgreementLook) -> Int { look.hasEqualVersions ? 0 : 1 }

@@ -1,4 +1,6 @@
 /// Attributes link failures to nodes: the node that most others cannot reach is the faulty one.
+import A2Health
+import A2RESPClient
 
 /// A group of nodes that one node has no link with.
 struct ClusterCut: Equatable {
@@ -15,7 +17,7 @@ extension ClusterReading {
 
     /// Some node reports a link that is not up. Much cheaper than looking at every direction.
     var hasImpairedLinks: Bool {
-        nodes.contains { $0.peers.contains { $0.outgoing != "up" || $0.incoming != "up" } }
+        nodes.contains { $0.peers.contains { $0.outgoing != .up || $0.incoming != .up } }
     }
 
     /// In one direction at least.

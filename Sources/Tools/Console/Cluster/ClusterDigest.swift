@@ -1,4 +1,4 @@
-/// The result of comparing several nodes' digests, shown by `:digest` and `:diff`.
+/// The result of comparing several nodes' digests, shown by `:digest` and `:show --nodes`.
 import A2Base
 
 /// One key that differs between nodes.
@@ -37,6 +37,11 @@ struct DigestReading: Equatable {
     var partitionsOmitted = 0
     /// In a spread cluster, those that none of the compared nodes holds.
     var partitionsWithoutCopy = 0
+    /// The strong keyspaces whose copies differ: those that were being written, and those that stayed as they were.
+    var busyKeyspaces: [String] = []
+    var differingKeyspaces: [String] = []
+    /// Those for which a node gave no digest.
+    var keyspacesOmitted: [String] = []
     /// Between the first and the last sample.
     var waitedMilliseconds: Int64 = 0
     /// By Ctrl-C. Nothing counts as compared then.
@@ -51,7 +56,7 @@ struct DigestReading: Equatable {
     var agreement: Agreement? {
         guard compared.count > 1 else { return nil }
         let worst = max(partitions.max() ?? .equal, keys.map(\.agreement).max() ?? .equal)
-        return worst
+        return busyKeyspaces.isEmpty && differingKeyspaces.isEmpty ? worst : max(worst, .inFlight)
     }
 
     func label(_ node: Int) -> String { cluster.nodes[compared[node].index].label }

@@ -2,8 +2,10 @@
 ///
 /// All nodes are queried concurrently, with timeouts; a node that does not answer gets a reading with the reason. A
 /// discovered node keeps its row while it is down, until it is no longer a member. A node that has peer links but
-/// does not answer at its client address is asked through one of its peers.
+/// does not answer at its client address is asked through one of its peers. So is one that is known to refuse clients,
+/// where a tool's connection would take a place or cause a finding.
 import A2Base
+import A2Health
 import A2OS
 import A2RESP
 import A2RESPClient
@@ -122,7 +124,9 @@ final class ClusterGatherer {
         for place in places {
             let requests = ["INFO"] + members[place].peerRequests
             members[place].link.ask(
-                requests.map { request($0) }, connectMilliseconds: limits.connectMilliseconds,
+                requests.map { request($0) },
+                connectMilliseconds: members[place].isNamed || members[place].isRelayed
+                    ? limits.connectMilliseconds : limits.peerConnectMilliseconds ?? limits.connectMilliseconds,
                 silenceMilliseconds: limits.silenceMilliseconds, now: SystemClock.monotonicMilliseconds)
         }
     }
@@ -188,8 +192,15 @@ final class ClusterGatherer {
     /// Gives a node that has not answered the other route. Returns whether it is to be asked again.
     private func reroute(_ place: Int, _ refresh: Refresh) -> Bool {
         let member = members[place]
-        guard case .silent(let failure) = member.reading.condition else { return false }
         let gateway = members.first { $0.canRelay(to: member.reading.id) }
+        guard case .silent(let failure) = member.reading.condition else {
+            // A reserved place serves only administrative commands, and somebody may need it.
+            guard !member.isNamed, !member.isRelayed, member.reading.isAnswering, member.reading.isFull, let gateway,
+                refresh.rerouted.insert(place).inserted
+            else { return false }
+            member.relay(through: gateway, reason: NodeReading.fullReason)
+            return true
+        }
         guard let relay = member.reading.relay else {
             guard !member.reading.isRefusing, let gateway, refresh.rerouted.insert(place).inserted else { return false }
             member.relay(through: gateway, reason: failure)
@@ -250,10 +261,9 @@ final class ClusterGatherer {
         if let endpoint, holder == nil {
             let member = GatheredNode(endpoint, label: peer.name, id: peer.id, region: peer.region)
             // Each view would otherwise wait for the same timeout.
-            if let gateway,
-                let relay = memory.nodes.first(where: { $0.endpoint == member.link.endpoint })?.reading.relay
-            {
-                member.relay(through: gateway, reason: relay.reason)
+            let earlier = memory.nodes.first { $0.endpoint == member.link.endpoint }?.reading.relay?.reason
+            if let gateway, let reason = teller.reading.protection(of: peer, at: endpoint) ?? earlier {
+                member.relay(through: gateway, reason: reason)
             }
             return member
         }
@@ -282,7 +292,7 @@ final class ClusterGatherer {
     private func followMoves(except done: Set<Int>) -> [Int] {
         members.indices.filter { place in
             let old = members[place]
-            let linked = reports(ofSilent: old).first { $0.peer.isPresent && $0.peer.incoming != "down" }
+            let linked = reports(ofSilent: old).first { $0.peer.isPresent && $0.peer.incoming != .down }
             guard !done.contains(place), let linked,
                 let endpoint = linked.teller.link.endpoint.sibling(linked.peer.clientAddress),
                 member(at: endpoint) == nil
@@ -342,6 +352,14 @@ final class ClusterGatherer {
 }
 
 extension ClusterReading {
+    /// One reading of the cluster of a node, for tools that have no session. `nodes[first]` is that node.
+    public static func read(from endpoint: Endpoint) -> (reading: ClusterReading, first: Int) {
+        let gatherer = ClusterGatherer(
+            [endpoint], limits: ClusterLimits(connectMilliseconds: 3000, silenceMilliseconds: 3000))
+        defer { gatherer.close() }
+        return (gatherer.read(), gatherer.placeNamedFirst)
+    }
+
     /// Documents and `@NODE` identify nodes by label, so duplicates get their address appended.
     mutating func makeLabelsUnique() {
         var seen = Set<String>()
@@ -364,16 +382,21 @@ extension NodeReading {
             return
         }
         take(information: information.informationFields)
-        peers = isAnswering ? PeerReading.current(among: (reply?.elements ?? []).compactMap { PeerReading($0) }) : []
+        peers =
+            isAnswering
+            ? PeerReading.current(among: PeerReading.all(in: reply?.value ?? .null, sanitizing: ViewText.plain)) : []
         let shards = isShard ? ShardNode.all(in: reply?.value ?? .null) : []
         shardAddresses =
             shards.filter(\.isMyself).map(\.address) + shards.filter { !$0.isMyself }.map(\.address).sorted()
     }
 
-    /// Assumes that the node read its clock halfway between request and reply.
+    /// The node has read its clock between request and reply, so this is the least offset that explains its time.
     mutating func takeClock(roundTripMicroseconds: Int64, middleUnixMicroseconds: Int64) {
         roundTripMilliseconds = Double(roundTripMicroseconds) / 1000
         guard let theirs = information["server_time_usec"].flatMap({ Int64($0) }) else { return }
-        clockOffsetMilliseconds = Double(theirs &- middleUnixMicroseconds) / 1000
+        let offset = Double(theirs &- middleUnixMicroseconds) / 1000
+        // The delay of the network and of the console itself is not the clock's fault.
+        let certain = max(offset.magnitude - Double(roundTripMicroseconds) / 2000, 0)
+        clockOffsetMilliseconds = offset < 0 && certain > 0 ? -certain : certain
     }
 }

@@ -76,7 +76,7 @@ enum ClusterKey {
 
     // MARK: A2.META
 
-    /// The rows of `:meta`. `replies` by node: nil where it did not answer, null where it does not have the key.
+    /// The rows of `:show --meta`. `replies` by node: nil where it did not answer, null where it does not have the key.
     static func metaRows(_ replies: [ClusterReply?], of cluster: ClusterReading, nowMilliseconds now: Int64)
         -> [SideRow]
     {

@@ -5,6 +5,8 @@ import A2OS
 struct ClusterLimits: Equatable {
     /// For connecting, including the handshake.
     var connectMilliseconds: Int64 = 2000
+    /// A shorter one for the client port of a discovered node, which a peer can stand in for.
+    var peerConnectMilliseconds: Int64?
     /// Before the first reply and between replies.
     var silenceMilliseconds: Int64 = 2000
     /// The same for requests that scan all of a node's data.

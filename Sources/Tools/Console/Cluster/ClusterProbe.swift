@@ -1,4 +1,4 @@
-/// `:probe`: writes a marker key on each node in turn and measures when it reaches the others.
+/// `:lag --probe`: writes a marker key on each node in turn and measures when it reaches the others.
 ///
 /// The other nodes are polled; one that lacks the marker at the timeout is reported as missing. The marker is deleted
 /// afterwards, and has a TTL in case that fails.

@@ -4,14 +4,10 @@ import A2OS
 
 struct ClusterQuestions {
     let gatherer: ClusterGatherer
-    /// The database of `:diff`, `:meta` and `:probe`.
+    /// The database of `:show`.
     var database = 0
 
-    func nodes() -> ViewNodes { ViewNodes(reading: gatherer.read()) }
-
     func lag() -> ViewLag { ViewLag(reading: gatherer.read()) }
-
-    func map(isDot: Bool = false) -> ViewMap { ViewMap(reading: gatherer.read(), isDot: isDot) }
 
     func digest(of reading: ClusterReading? = nil, showsPartitions: Bool = false, all: Bool = false) -> ViewDigest {
         let comparison = ClusterComparison(

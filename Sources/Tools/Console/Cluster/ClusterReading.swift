@@ -2,6 +2,7 @@
 ///
 /// These are plain values: `ClusterPoll` builds them from replies, and tests build them by hand.
 import A2Health
+import A2RESPClient
 
 enum NodeCondition: Equatable {
     /// A node of a2.
@@ -15,40 +16,7 @@ enum NodeCondition: Equatable {
     var isForeign: Bool { if case .foreign = self { true } else { false } }
 }
 
-/// A peer as one node sees it: a map of A2.PEERS.
-struct PeerReading: Equatable {
-    var id = 0
-    var replica = 0
-    var name = ""
-    var region = ""
-    var address = ""
-    var clientAddress = ""
-    var membership = "member"
-    var health = "alive"
-    /// The links, from the node to the peer and from the peer to the node.
-    var outgoing = "up"
-    var incoming = "up"
-    /// Why the node has no link to the peer.
-    var reason: String?
-    /// The node's replication lag behind the peer; nil before the first heartbeat or without a link.
-    var lagMilliseconds: Int64?
-    var roundTripMilliseconds: Int64?
-    var silentMilliseconds: Int64?
-    /// The node's own writes that the peer has not acknowledged.
-    var pendingFrames: Int64 = 0
-    var pendingBytes: Int64 = 0
-    var framesSent: Int64 = 0
-    var framesReceived: Int64 = 0
-    var bytesSent: Int64 = 0
-    var bytesReceived: Int64 = 0
-    var keysRepaired: Int64 = 0
-    var partitionsMissing: Int64 = 0
-
-    /// Neither gone nor replaced.
-    var isPresent: Bool { membership == "member" || membership == "joining" }
-}
-
-struct NodeReading: Equatable {
+public struct NodeReading: Equatable {
     struct Relay: Equatable {
         /// The label of the peer through which the node is asked.
         let gateway: String
@@ -57,7 +25,7 @@ struct NodeReading: Equatable {
     }
 
     /// The node's name, or else its address.
-    var label: String
+    public var label: String
     /// Where the console reached it, or tried to.
     var address: String
     var condition = NodeCondition.answering
@@ -66,10 +34,10 @@ struct NodeReading: Equatable {
     /// The node does not answer the console, but may be running.
     var isOutOfReach = false
     var relay: Relay?
-    var id: Int?
+    public var id: Int?
     var replica = ""
-    var region = ""
-    var cluster = ""
+    public var region = ""
+    public var cluster = ""
     /// "a2 0.9.0", "Redis 7.2.4".
     var version = ""
     var roundTripMilliseconds: Double?
@@ -78,7 +46,7 @@ struct NodeReading: Equatable {
     var uptimeSeconds: Int64 = 0
     var operationsPerSecond: Int64 = 0
     var commandsTotal: Int64 = 0
-    var clients: Int64 = 0
+    public var clients: Int64 = 0
     var usedBytes: Int64 = 0
     var keys: Int64 = 0
     var framesTotal: Int64 = 0
@@ -95,9 +63,9 @@ struct NodeReading: Equatable {
     var oldestComparisonMilliseconds: Int64?
     var comparisons: Int64 = 0
     /// At most one for each node id.
-    var peers: [PeerReading] = []
+    public var peers: [PeerReading] = []
     /// All INFO fields.
-    var information: [String: String] = [:]
+    public var information: [String: String] = [:]
     /// The node belongs to a Redis Cluster, where each primary has other keys.
     var isShard = false
     /// For a shard: the nodes in CLUSTER NODES, itself first.
@@ -108,12 +76,12 @@ struct NodeReading: Equatable {
         self.address = address
     }
 
-    var isAnswering: Bool { if case .answering = condition { true } else { false } }
+    public var isAnswering: Bool { if case .answering = condition { true } else { false } }
 
     /// The Redis version that it reports.
     var majorVersion: Int? { information["redis_version"].flatMap { Int($0.prefix { $0 != "." }) } }
 
-    /// How far back `a2 snapshot restore --until` can go; nil where it cannot.
+    /// How far back `a2 undo` can go; nil where it cannot.
     var undoReachSeconds: Int64? {
         information["a2_undo_reach_seconds"].flatMap { Int64($0) }.flatMap { $0 < 0 ? nil : $0 }
     }
@@ -123,6 +91,11 @@ struct NodeReading: Equatable {
         let total = number("a2_disk_total_bytes")
         return total > 0 ? (min(max(number("a2_disk_free_bytes"), 0), total), total, number("a2_disk_low") == 1) : nil
     }
+
+    /// Why the node does not answer; nil if it does.
+    public var silence: String? { if case .silent(let reason) = condition { reason } else { nil } }
+    /// The node answers at its client address.
+    public var isDirect: Bool { !condition.isSilent && relay == nil }
 
     var findings: [Finding] { healthReports.first?.findings ?? [] }
 
@@ -137,7 +110,7 @@ struct NodeReading: Equatable {
     var isReplica: Bool { information["role"] == "slave" }
 
     /// A field of INFO; 0 where it is missing.
-    func number(_ name: String) -> Int64 { information[name].flatMap { Int64($0) } ?? 0 }
+    public func number(_ name: String) -> Int64 { information[name].flatMap { Int64($0) } ?? 0 }
 
     /// The position of a peer in `peers`.
     func place(ofPeer id: Int) -> Int? {
@@ -156,8 +129,8 @@ struct NodeReading: Equatable {
 struct LinkReading: Equatable {
     enum State: Equatable {
         case up
-        /// "syncing", "connecting" or "down": the worse of both ends' reports.
-        case impaired(String)
+        /// The worse of both ends' reports.
+        case impaired(LinkState)
         /// Neither end answers, or neither knows the other.
         case unknown
     }
@@ -174,11 +147,11 @@ struct LinkReading: Equatable {
     static let unknown = LinkReading(state: .unknown)
 
     /// Nothing arrives.
-    var isCut: Bool { if case .impaired(let word) = state { word != "syncing" } else { false } }
+    var isCut: Bool { if case .impaired(let link) = state { !link.isOpen } else { false } }
 }
 
-struct ClusterReading: Equatable {
-    var nodes: [NodeReading] = []
+public struct ClusterReading: Equatable {
+    public var nodes: [NodeReading] = []
     /// Members that the console could not query, because peers do not know their client address.
     var unaddressed: [PeerReading] = []
 
@@ -188,11 +161,7 @@ struct ClusterReading: Equatable {
         let seen = nodes[reader].isAnswering ? nodes[reader].place(ofPeer: farID).map { nodes[reader].peers[$0] } : nil
         let told = nodes[writer].isAnswering ? nodes[writer].place(ofPeer: nearID).map { nodes[writer].peers[$0] } : nil
         if case (.none, .none) = (seen, told) { return .unknown }
-        let incoming = seen?.incoming ?? "up"
-        let outgoing = told?.outgoing ?? "up"
-        let worst =
-            incoming == "up" && outgoing == "up"
-            ? nil : ["down", "connecting", "syncing"].first { $0 == incoming || $0 == outgoing }
+        let worst = LinkState.allCases.first { $0 != .up && ($0 == seen?.incoming || $0 == told?.outgoing) }
         var link = LinkReading(
             state: worst.map { .impaired($0) } ?? .up, lagMilliseconds: worst == nil ? seen?.lagMilliseconds : nil,
             pendingFrames: told?.pendingFrames, pendingBytes: told?.pendingBytes)
@@ -218,46 +187,17 @@ struct ClusterReading: Equatable {
     /// Every node answers, and every link between nodes of a2 is up.
     var isWhole: Bool { !nodes.contains { $0.condition.isSilent } && areAllLinksUp && unaddressed.isEmpty }
 
-    var health: ClusterHealth { ClusterHealth(answers: nodes.filter { !$0.condition.isSilent }.map(\.healthReports)) }
-
-    var isHealthy: Bool { isWhole && health.isHealthy }
-}
-
-extension PeerReading {
-    /// One entry for each node id. A2.PEERS also lists the earlier replica ids of a node, whose links are down for ever.
-    static func current(among peers: [PeerReading]) -> [PeerReading] {
-        func rank(_ peer: PeerReading) -> (Int, Int, Int) {
-            (peer.isPresent ? 1 : 0, [peer.outgoing, peer.incoming].count { $0 != "down" }, peer.replica)
-        }
-        return Dictionary(peers.map { ($0.id, $0) }) { rank($0) < rank($1) ? $1 : $0 }.values.sorted { $0.id < $1.id }
+    public var health: ClusterHealth {
+        ClusterHealth(answers: nodes.filter { !$0.condition.isSilent }.map(\.healthReports))
     }
 
-    init?(_ entry: ClusterReply) {
-        let reply = ClusterFields(entry)
-        guard let id = reply.number("id"), 1...255 ~= id else { return nil }
-        self.id = Int(id)
-        replica = Int(reply.number("replica") ?? 0)
-        name = reply.text("name")
-        region = reply.text("region")
-        address = reply.text("address")
-        clientAddress = reply.text("client-address")
-        membership = reply.text("membership")
-        health = reply.text("health")
-        reason = reply["reason"]?.text
-        outgoing = reply.text("outgoing")
-        incoming = reply.text("incoming")
-        lagMilliseconds = reply.number("lag-ms")
-        roundTripMilliseconds = reply.number("rtt-ms")
-        silentMilliseconds = reply.number("silent-ms")
-        pendingFrames = reply.number("pending-frames") ?? 0
-        pendingBytes = reply.number("pending-bytes") ?? 0
-        framesSent = reply.number("frames-sent") ?? 0
-        framesReceived = reply.number("frames-received") ?? 0
-        bytesSent = reply.number("bytes-sent") ?? 0
-        bytesReceived = reply.number("bytes-received") ?? 0
-        keysRepaired = reply.number("keys-repaired") ?? 0
-        partitionsMissing = reply.number("partitions-missing") ?? 0
+    /// A node that does not answer may still send its findings through its peers.
+    var isFullyReported: Bool {
+        let reported = Set(health.nodes.map(\.name))
+        return nodes.allSatisfy { !$0.condition.isSilent || reported.contains($0.label) }
     }
+
+    var isHealthy: Bool { isFullyReported && cuts.isEmpty && health.isHealthy }
 }
 
 extension NodeReading {

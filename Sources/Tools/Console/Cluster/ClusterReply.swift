@@ -74,19 +74,6 @@ struct ClusterReply {
     }
 }
 
-/// A map of which many fields are read.
-struct ClusterFields {
-    private let fields: [String: ReplyValue]
-
-    init(_ reply: ClusterReply) { fields = reply.value.fields }
-
-    subscript(name: String) -> ClusterReply? { fields[name].map { ClusterReply($0) } }
-
-    func text(_ name: String) -> String { self[name]?.text ?? "" }
-
-    func number(_ name: String) -> Int64? { self[name]?.number }
-}
-
 extension Stamp {
     /// Parses a stamp in a reply: "1764343434343+0@2.1".
     init?(spelled text: String) {

@@ -5,6 +5,7 @@
 /// since. Under load the digests always differ, and parsing those of all partitions is the console's largest cost, so
 /// that lengthens the pause further.
 import A2Base
+import A2Health
 import A2OS
 import A2RESPClient
 
@@ -74,7 +75,7 @@ final class ClusterWatch {
         init(_ reading: ClusterReading) {
             keysRepaired = reading.nodes.map(\.keysRepaired)
             answering = reading.answering
-            areAllLinksUp = !reading.nodes.contains { $0.peers.contains { $0.isPresent && $0.incoming != "up" } }
+            areAllLinksUp = !reading.nodes.contains { $0.peers.contains { $0.isPresent && $0.incoming != .up } }
         }
     }
 

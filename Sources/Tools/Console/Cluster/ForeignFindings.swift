@@ -1,5 +1,6 @@
 /// Redis and Valkey have no A2.HEALTH, so the console translates their INFO into the same findings.
 import A2Health
+import A2RESPClient
 
 extension NodeReading {
     var foreignHealth: NodeHealth {
@@ -14,7 +15,7 @@ extension NodeReading {
             add(
                 usedBytes > limit ? .memoryFull : .memoryLow, usedBytes > limit ? .critical : .warning,
                 "it has \(ViewNumber.bytes(usedBytes)) of \(ViewNumber.bytes(limit)) of memory in use",
-                next: "see what fills it with :memory")
+                next: "see what fills it: a2 console :memory")
         }
         if information["cluster_state"] == "fail" {
             let evidence = "the cluster is down, and \(number("cluster_slots_ok")) of 16384 slots are served"
@@ -24,6 +25,11 @@ extension NodeReading {
             let primary = ["master_host", "master_port"].compactMap { information[$0] }.joined(separator: ":")
             add(.sourceLost, .critical, "it has no link with its primary \(primary)", next: "check that server")
         }
+        for replica in replicas where replica.state != "online" || replica.silentSeconds >= 5 {
+            add(
+                "replication-lag", .warning, "its replica \(replica.address) \(replica.standing)",
+                next: "check that server; see all replicas: a2 console :lag")
+        }
         if information["loading"] == "1" { add(.notReady, .warning, "it is loading its data", next: "wait") }
         if information["rdb_last_bgsave_status"] == "err" {
             add(.snapshotFailed, .warning, "its last snapshot has failed", next: "see its log")
@@ -32,5 +38,37 @@ extension NodeReading {
             add(.diskFull, .critical, "it cannot write to its disk", next: "free some space")
         }
         return health
+    }
+}
+
+/// A replica of a Redis or Valkey server, as the INFO of its primary describes it.
+struct ForeignReplica {
+    let address: String
+    let state: String
+    let behindBytes: Int64
+    /// Since its last acknowledgement, which it sends every second.
+    let silentSeconds: Int64
+
+    var standing: String {
+        if state != "online" { return "is still loading the data" }
+        let silence =
+            silentSeconds > 1 ? ", and has been silent for " + ViewNumber.duration(seconds: silentSeconds) : ""
+        return (behindBytes == 0 ? "is up to date" : "is \(ViewNumber.bytes(behindBytes)) behind") + silence
+    }
+}
+
+extension NodeReading {
+    var replicas: [ForeignReplica] {
+        guard condition.isForeign else { return [] }
+        return (0..<min(max(number("connected_slaves"), 0), 1000)).compactMap { information["slave\($0)"] }.map {
+            line in
+            let parts = InfoText.parts(of: line)
+            func text(_ name: String) -> String { parts.first { $0.name == name }?.value ?? "" }
+            func amount(_ name: String) -> Int64 { max(Int64(text(name)) ?? 0, 0) }
+            return ForeignReplica(
+                address: text("ip") + ":" + text("port"), state: text("state"),
+                behindBytes: max(max(number("master_repl_offset"), 0) - amount("offset"), 0),
+                silentSeconds: amount("lag"))
+        }
     }
 }

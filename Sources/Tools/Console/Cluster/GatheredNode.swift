@@ -60,7 +60,7 @@ final class GatheredNode {
 
     /// Ends the relay once the node answers at its own address. Never waits.
     func probeDirectRoute() {
-        guard isRelayed, hasClientAddress else { return }
+        guard isRelayed, hasClientAddress, !reading.isFull, !reading.isProtected(at: link.endpoint) else { return }
         let probe = directProbe ?? ClusterLink(NodeRoute(endpoint: link.endpoint))
         let now = SystemClock.monotonicMilliseconds
         directProbe = probe
@@ -85,7 +85,7 @@ final class GatheredNode {
             new.take(information: replies[0], peers: replies.count > 1 ? replies[1] : nil)
             // Behind a port forward, a peer's address may lead to an unrelated server on the operator's machine.
             if !isNamed, reading.id != nil, new.isOutside(cluster: clusterID) {
-                return fail("another server answers at this address")
+                return fail(NodeReading.strangerReason)
             }
             if replies.count > 2, new.isAnswering {
                 new.healthReports = NodeHealth.all(in: replies[2].value, of: new.label)
@@ -95,7 +95,8 @@ final class GatheredNode {
                 new.healthReports = [new.foreignHealth]
             }
             peerRequests =
-                new.isAnswering ? ["A2.PEERS", "A2.HEALTH"] : new.isShard ? ["CLUSTER NODES", "CLUSTER INFO"] : []
+                new.isAnswering
+                ? [PeerReading.command, "A2.HEALTH"] : new.isShard ? ["CLUSTER NODES", "CLUSTER INFO"] : []
             let sent = link.sentNanoseconds
             let received = link.firstReplyNanoseconds
             let since = (SystemClock.monotonicNanoseconds - (sent + received) / 2) / 1000
@@ -124,13 +125,36 @@ final class GatheredNode {
 
 extension NodeReading {
     /// Empty while an a2 node waits for a cluster.
-    var clusterID: String { information["a2_cluster_id"] ?? "" }
+    public var clusterID: String { information["a2_cluster_id"] ?? "" }
+
+    public static let strangerReason = "another server answers at this address"
+    static let fullReason = "it has reached maxclients"
+    static let protectedReason = "protected mode refuses clients of other machines"
+
+    /// A direct connection is beyond maxclients, or would be. The link of a relay is not counted as a client.
+    var isFull: Bool {
+        number("maxclients") > 0 && number("connected_clients") > number("maxclients") - (relay == nil ? 0 : 1)
+    }
+
+    func isProtected(at endpoint: Endpoint) -> Bool { number("a2_protected") == 1 && !endpoint.isLoopback }
+
+    /// The reason to stay away from a peer's client port. Until the peer has said, it is taken to be set up like this node.
+    func protection(of peer: PeerReading, at endpoint: Endpoint) -> String? {
+        let figure = healthReports.first { $0.name == peer.name }?.figures["protected"]
+        return (figure ?? number("a2_protected")) == 1 && !endpoint.isLoopback ? Self.protectedReason : nil
+    }
 
     fileprivate func isOutside(cluster id: String?) -> Bool {
         condition.isForeign || isAnswering && id != nil && !clusterID.isEmpty && clusterID != id
     }
 
     func isLinked(with id: Int?) -> Bool {
-        peers.contains { $0.id == id && $0.isPresent && ($0.outgoing == "up" || $0.incoming != "down") }
+        peers.contains { $0.id == id && $0.isPresent && $0.isConnected }
+    }
+}
+
+extension Endpoint {
+    fileprivate var isLoopback: Bool {
+        socketPath != nil || host.hasPrefix("127.") || ["localhost", "::1"].contains(host)
     }
 }

@@ -59,13 +59,13 @@ final class PromptStatus {
         }
         let cutOff = reading.nodes.filter(\.isCutOff)
         if !cutOff.isEmpty {
-            cells.append(away(cutOff, "cut off", reading))
+            cells.append(away(cutOff, "isolated", reading))
         } else if !reading.cuts.isEmpty {
             cells.append("link down" + duration(reading.cuts.compactMap(\.silentMilliseconds).max()))
         }
         let problems = reading.health.findings.filter { $0.isProblem && !$0.code.isAboutLinks }
         if let worst = problems.first { cells.append("\(worst.code) on \(worst.place)") }
-        if problems.count > 1 { cells.append("\(problems.count - 1) more in :health") }
+        if problems.count > 1 { cells.append("\(problems.count - 1) more in :status") }
         let diverged = digests?.count(.diverged) ?? 0
         if diverged > 0 { cells.append("\(diverged) diverged") }
         if cells.isEmpty { cells.append("\(count) nodes") }

@@ -1,32 +1,32 @@
 /// The nodes of `a2 demo`: child processes on loopback, with delays and failures on their links.
 import A2Base
+import A2Health
 import A2OS
 import A2Options
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 final class DemoCluster {
     static let regions = ["eu", "us", "ap"]
     /// One way, by the indices of two regions: Frankfurt, Virginia and Singapore.
     static let delayMilliseconds = [[0, 45, 80], [45, 0, 110], [80, 110, 0]]
 
-    let scratch: ScratchDirectory
+    let processes: NodeProcesses
     /// The first region then has two more nodes, and two copies of each partition.
     let isSpread: Bool
     /// A region's first node has the name of the region.
     let names: [String]
     private var ports: [UInt16] = []
-    private var processes: [Subprocess?]
     /// Each is the set of its two ends.
     private var downLinks: Set<Set<Int>> = []
 
     private static let patienceMilliseconds: Int64 = 60_000
 
-    init(isSpread: Bool) throws(SystemError) {
+    init(isSpread: Bool) throws(ToolFailure) {
         self.isSpread = isSpread
         names = Self.regions + (isSpread ? ["eu2", "eu3"] : [])
-        processes = names.map { _ in nil }
-        scratch = try ScratchDirectory(prefix: "a2-demo")
+        processes = try NodeProcesses(tool: "demo")
     }
 
     var nodes: Range<Int> { names.indices }
@@ -35,70 +35,47 @@ final class DemoCluster {
 
     func endpoint(_ node: Int) -> Endpoint { Endpoint(port: ports[node], name: names[node]) }
 
-    func isRunning(_ node: Int) -> Bool { processes[node].map { $0.exitStatus == nil } ?? false }
+    func isRunning(_ node: Int) -> Bool { processes.isRunning(node + 1) }
 
     /// Founds the cluster.
     func launch() throws {
         for attempt in 1... {
-            ports = try Endpoint.unused(2 * nodes.count).map(\.port)
+            ports = try NodeProcesses.freePorts(2 * nodes.count)
+            self.attempt = attempt
             do {
-                for node in nodes { try spawn(node, directory: "\(scratch.path)/\(attempt)") }
+                for node in nodes { try spawn(node) }
                 for node in nodes { try waitUntilReady(node) }
                 try waitForLinks()
                 if isSpread { for node in nodes { try waitUntilPlaced(node) } }
                 return
-            } catch ClientError.closed where attempt < 3 {
+            } catch is ToolFailure where attempt < 3 {
                 // Another program may have taken a port in the meantime.
                 for node in nodes { kill(node) }
             }
         }
     }
 
-    func end() {
-        for node in nodes { kill(node) }
-        scratch.remove()
-    }
-
     // MARK: Processes
 
-    private var directory = ""
+    /// Each attempt to found the cluster has directories of its own.
+    private var attempt = 0
 
-    private func spawn(_ node: Int, directory: String) throws(SystemError) {
-        self.directory = directory
-        _ = RawFile.makeDirectory(directory, permissions: 0o700)
-        let name = names[node]
-        let peerPorts = ports[nodes.count...]
+    private func spawn(_ node: Int) throws(ToolFailure) {
         let options: KeyValuePairs = [
-            "config": "/dev/null", "cluster": "demo", "node-id": "\(node + 1)", "name": name,
-            "region": Self.regions[region(of: node)], "copies": isSpread ? "2" : "all",
-            "data-dir": "\(directory)/\(name)", "bind": "127.0.0.1", "port": "\(ports[node])",
-            "peer-port": "\(ports[nodes.count + node])",
-            "peer": peerPorts.map { "127.0.0.1:\($0)" }.joined(separator: ","),
-            "threads": "1", "maxclients": "256", "maxmemory": "256mb", "window-bytes": "4mb",
-            "log-segment-bytes": "1mb",
-            "enable-debug-command": "local",
+            "cluster": "demo", "name": names[node], "copies": isSpread ? "2" : "all", "bind": "127.0.0.1",
+            "data-dir": "\(processes.path)/\(names[node])-\(attempt)", "port": "\(ports[node])", "maxclients": "256",
+            "maxmemory": "256mb", "window-bytes": "4mb", "log-segment-bytes": "1mb",
         ]
-        let log = try Files.open(logPath(node), for: .append)
-        processes[node] = try Subprocess(
-            ProcessFacts.executablePath, ["serve"] + options.map { "--\($0)=\($1)" }, environment: Self.environment,
-            output: log.number, keeping: scratch.lease)
+        try processes.start(
+            node + 1, region: Self.regions[region(of: node)], peerPort: ports[nodes.count + node],
+            peers: Array(ports[nodes.count...]), options.map { "--\($0)=\($1)" })
     }
 
-    /// The user's own settings are meant for other nodes.
-    static var environment: [String: String] {
-        Environment.all.filter { !$0.key.hasPrefix("A2") && $0.key != "REDISCLI_AUTH" }
-    }
-
-    private func logPath(_ node: Int) -> String { "\(directory)/\(names[node]).log" }
-
-    func kill(_ node: Int) {
-        processes[node]?.kill()
-        processes[node] = nil
-    }
+    func kill(_ node: Int) { processes.kill(node + 1) }
 
     /// Restarts nodes, and restores the state of their links, which a node does not persist.
     func restart(_ stopped: [Int]) throws {
-        for node in stopped { try spawn(node, directory: directory) }
+        for node in stopped { try spawn(node) }
         for node in stopped { try wait(for: node, "to start") { _ in try !peers(of: node).isEmpty } }
         for node in stopped { try configureLinks(of: node, to: Array(nodes)) }
         for node in stopped { try waitUntilReady(node) }
@@ -114,7 +91,7 @@ final class DemoCluster {
         // A2.LINK replies before the link is closed, and the next write must not slip through.
         for (end, far) in others.flatMap({ [(node, $0), ($0, node)] }) where end != far && isRunning(end) {
             try wait(for: end, "to close its links") { _ in
-                try !isLinked(end, far, in: ["outgoing", "incoming"], all: false)
+                try !isLinked(end, far, in: [\.outgoing, \.incoming], all: false)
             }
         }
     }
@@ -151,14 +128,15 @@ final class DemoCluster {
         try run(commands.map { request($0) }, on: node)
     }
 
-    private func peers(of node: Int) throws -> [ReplyValue] {
-        try run([request("A2.PEERS")], on: node)[0].elements ?? []
+    private func peers(of node: Int) throws -> [PeerReading] {
+        PeerReading.all(in: try run([request(PeerReading.command)], on: node)[0])
     }
 
-    private func isLinked(_ node: Int, _ other: Int, in directions: [String], all: Bool) throws -> Bool {
+    private func isLinked(_ node: Int, _ other: Int, in directions: [KeyPath<PeerReading, LinkState>], all: Bool) throws
+        -> Bool
+    {
         try peers(of: node).contains { peer in
-            let up = directions.count { peer[$0]?.text == "up" }
-            return peer["id"]?.integer == Int64(other + 1) && up >= (all ? directions.count : 1)
+            peer.id == other + 1 && directions.count { peer[keyPath: $0] == .up } >= (all ? directions.count : 1)
         }
     }
 
@@ -166,7 +144,7 @@ final class DemoCluster {
         for node in nodes where isRunning(node) {
             for other in nodes where other != node && isRunning(other) && !downLinks.contains([node, other]) {
                 try wait(for: node, "to link with \(names[other])") { _ in
-                    try isLinked(node, other, in: ["outgoing", "incoming"], all: true)
+                    try isLinked(node, other, in: [\.outgoing, \.incoming], all: true)
                 }
             }
         }
@@ -207,11 +185,7 @@ final class DemoCluster {
         let deadline = SystemClock.monotonicMilliseconds + Self.patienceMilliseconds
         while (try? isMet(node)) != true {
             if ConsoleSession.isSignalled() { throw ClientError.interrupted }
-            if let ended = nodes.first(where: { processes[$0]?.exitStatus != nil }) {
-                processes[ended] = nil
-                let line = (try? Files.read(logPath(ended)))?.split(separator: 0x0A).last ?? []
-                throw ClientError.closed("\(names[ended]) has stopped: \(String(decoding: line, as: UTF8.self))")
-            }
+            try processes.checkRunning()
             guard SystemClock.monotonicMilliseconds < deadline else {
                 throw ClientError.timeout("\(names[node]) has failed \(goal) in time")
             }

@@ -3,6 +3,7 @@ import A2Base
 import A2OS
 import A2Options
 import A2RESPClient
+import A2ToolSupport
 import Synchronization
 
 public enum DemoMain {
@@ -12,7 +13,7 @@ public enum DemoMain {
             words += ["json", "quiet"].filter(arguments.has).map { "--" + $0 }
             words += try arguments.choice("color").map { ["--color", $0] } ?? []
             // Without HOME, no named connection of the user can be mistaken for a node of the demo.
-            let environment = DemoCluster.environment.filter { !["HOME", "XDG_CONFIG_HOME"].contains($0.key) }
+            let environment = NodeProcesses.environment.filter { !["HOME", "XDG_CONFIG_HOME"].contains($0.key) }
             var plan = try ConsolePlan(
                 ParsedArguments(.console, ["--port", "1"] + words),
                 environment: environment.merging(["A2_CONFIG": "/dev/null"]) { $1 })
@@ -20,9 +21,9 @@ public enum DemoMain {
                 Terminal.printError("a2: this build is \(notice)\n")
             }
             let cluster = try DemoCluster(isSpread: arguments.has("spread"))
-            defer { cluster.end() }
+            defer { cluster.processes.end() }
             let demo = try Demo(cluster, hasLoad: !arguments.has("no-load"))
-            Environment.set("A2_CONSOLE_HISTORY", to: cluster.scratch.path + "/history")
+            Environment.set("A2_CONSOLE_HISTORY", to: cluster.processes.path + "/history")
             Environment.set("A2_CONSOLE_RC", to: "")
             plan.givenNodes = cluster.nodes.map(cluster.endpoint)
             plan.endpoint = plan.givenNodes[0]

@@ -3,6 +3,7 @@ import A2Base
 import A2OS
 import A2Options
 import A2RESPClient
+import A2ToolSupport
 
 struct DemoTour {
     let demo: Demo
@@ -151,7 +152,7 @@ struct DemoTour {
 
     private func goesOn() -> Bool {
         guard let ask = session.askLine else { return true }
-        return ask("\nPress Return to continue, or type q to stop: ")?.isEmpty == true
+        return ask("\nPress Return to continue, or type q to stop: ").map { !$0.lowercased().hasPrefix("q") } ?? false
     }
 
     private func say(_ text: String, _ tone: ViewTone = .plain) {
@@ -174,12 +175,9 @@ struct DemoTour {
         case .replication: try demo.cluster.waitForReplication()
         case .missingCopies: try demo.cluster.waitForMissingCopies()
         case .undo:
-            let words = [
-                "snapshot", "restore", "--until", "flush", "--into", ":\(demo.cluster.endpoint(1).port)", "--limit",
-                "2",
-            ]
+            let words = ["undo", "flush", "--node", ":\(demo.cluster.endpoint(1).port)", "--limit", "2", "--yes"]
             say("$ a2 " + words.joined(separator: " "), .name)
-            return try Subprocess(ProcessFacts.executablePath, words, environment: DemoCluster.environment, output: 1)
+            return try Subprocess(ProcessFacts.executablePath, words, environment: NodeProcesses.environment, output: 1)
                 .wait()
         }
         return ExitStatus.success

@@ -1,6 +1,7 @@
 /// For `:keys` and the drill-down of `:top`: the keys of a pattern, and a key's value on one node or on each.
 import A2Base
 import A2OS
+import A2RESPClient
 
 final class KeyListSurvey: Survey {
     struct Facts {
@@ -296,12 +297,12 @@ final class ValueSurvey: Survey {
                 ] + texts.map { ViewCell($0 ?? "") },
                 json: ["node": .text(node.label), "type": .text(copy.type), "value": cells[index].json])
         }
-        let part = copies.allSatisfy(\.found.isWhole) ? "" : " as far as it was read; :diff compares more"
+        let part = copies.allSatisfy(\.found.isWhole) ? "" : " as far as it was read; :show --nodes compares more"
         return ViewList(
             name: "copies",
             summary: outliers.isEmpty
                 ? "equal on \(ViewNumber.count(rows.count, "node"))\(part)"
-                : "the nodes differ, as they do while a write is in flight; :diff tells whether they have diverged",
+                : "the nodes differ, as they do while a write is in flight; :show --nodes tells whether they have diverged",
             columns: [
                 ViewColumn(title: "NODE", isWhole: true), ViewColumn(title: "", isWhole: true),
                 ViewColumn(title: "VALUE", sufficientWidth: 24), ViewColumn(title: "SIZE", isRight: true, rank: 3),

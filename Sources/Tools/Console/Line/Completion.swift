@@ -56,7 +56,7 @@ struct Completion: Equatable {
         case ":set":
             subjects = texts.count == 1 ? [.setting] : []
             return
-        case ":node", ":connect", "connect":
+        case ":connect", "connect":
             subjects = [.node]
             return
         default: break

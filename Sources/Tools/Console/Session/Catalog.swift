@@ -58,7 +58,7 @@ struct Catalog: Sendable {
     }
 
     /// Whether the server is a2; assumed until its command list arrives.
-    var isOfA2: Bool { entries["A2.PEERS"] != nil }
+    var isOfA2: Bool { entries[PeerReading.command] != nil }
 
     /// The names of commands, without subcommands, sorted.
     var names: [String] { entries.keys.filter { !$0.contains(" ") }.sorted() }

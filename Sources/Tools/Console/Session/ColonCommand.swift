@@ -2,6 +2,7 @@
 ///
 /// To add one, add a row in Options/ConsoleCommands and its action here. The cluster views have their own table.
 import A2Base
+import A2Health
 import A2OS
 import A2Options
 import A2RESP
@@ -31,32 +32,11 @@ struct ColonCommand: Sendable {
             }),
         ColonCommand("set", run: set),
         ColonCommand("connect", run: connect),
-        ColonCommand(
-            "node",
-            run: { session, words in
-                let name = words.first.map { String(decoding: $0, as: UTF8.self) } ?? ""
-                // Only :connect treats an unknown name as a host.
-                if words.count == 1, session.endpoint(named: name) == nil { return session.fail(unknownNode: name) }
-                return connect(session, words)
-            }),
         ColonCommand("function", run: LibraryEditing.run),
         ColonCommand("show", run: KeyShowing.run),
         ColonCommand("edit", run: KeyEditing.run),
         ColonCommand("more", run: { $0.showMore($1) }),
         ColonCommand("watch", run: CommandWatch.run),
-        ColonCommand(
-            "named",
-            run: { session, _ in
-                for node in session.nodes.endpoints { session.output.append("\(node.label)\t\(node.description)\n") }
-                session.finishOutput()
-                return ExitStatus.success
-            }),
-        ColonCommand(
-            "timing",
-            run: { session, _ in
-                session.settings.showsTiming.toggle()
-                return ExitStatus.success
-            }),
         ColonCommand("history", run: history),
         ColonCommand(
             "quit",
@@ -72,9 +52,12 @@ struct ColonCommand: Sendable {
     static func run(_ words: [[UInt8]], _ session: ConsoleSession) -> Int32 {
         let name = String(decoding: (words.first ?? []).dropFirst(), as: UTF8.self).lowercased()
         let rest = Array(words.dropFirst())
-        if let own = all.first(where: { $0.name == name }) { return own.run(session, rest) }
         if let status = ColonViews.run(name, rest, session) { return status }
+        if let own = all.first(where: { $0.name == name }) { return own.run(session, rest) }
         if let status = session.demo?.run(name, rest, session) { return status }
+        if let successor = ConsoleCommand.successors[name] {
+            return session.fail(":\(name) is now \(successor)", ExitStatus.usage)
+        }
         let near = nearestWord(to: name, among: names).map { "did you mean ':\($0)'?" } ?? ":help lists them"
         return session.fail("':\(name)' is no command of the console; \(near)", ExitStatus.usage)
     }
@@ -98,7 +81,12 @@ struct ColonCommand: Sendable {
     @Sendable
     private static func connect(_ session: ConsoleSession, _ words: [[UInt8]]) -> Int32 {
         let texts = words.map { String(decoding: $0, as: UTF8.self) }
-        guard texts.count == 1 || texts.count == 2 else {
+        if texts.isEmpty {
+            for node in session.nodes.endpoints { session.output.append("\(node.label)\t\(node.description)\n") }
+            session.finishOutput()
+            return ExitStatus.success
+        }
+        guard texts.count <= 2 else {
             return session.fail("Usage: connect HOST PORT, or :connect NODE", ExitStatus.usage)
         }
         do throws(ClientError) {
@@ -112,11 +100,14 @@ struct ColonCommand: Sendable {
                 target = try Endpoint(uri: texts[0])
             }
             try session.connect(to: target)
+            session.settings.connectionFlags = " --node " + target.label.shellWord
             return ExitStatus.success
         } catch {
             if error == .interrupted { return session.failed(.client(error)) }
             let kept = session.connection == nil ? "" : "; still connected to \(session.endpoint.label)"
-            return session.fail("\(error)" + kept, error.exitStatus)
+            let isUnknown = texts.count == 1 && !texts[0].contains(":") && !session.knownNodeNames.contains(texts[0])
+            let known = isUnknown ? "; known nodes: " + session.knownNodeNames.joined(separator: ", ") : ""
+            return session.fail("\(error)" + known + kept, error.exitStatus)
         }
     }
 

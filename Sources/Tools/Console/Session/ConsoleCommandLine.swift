@@ -18,7 +18,7 @@ extension Subcommand {
             ("a2 console -p 7000 SET greeting hello", "run one command"),
             ("a2 console -c :top", "show current problems and their causes; -c :help lists all views"),
             ("a2 console -c :memory -c :hot", "show memory use by prefix, and the hottest keys"),
-            ("a2 console --node paris:6379 --node tokyo:6379 -c :lag", "show the replication lag between nodes"),
+            ("a2 console -c :lag -c :digest", "find nodes that are behind, and keys that differ"),
             ("a2 console --json HGETALL user:1", "print a reply as JSON"),
         ],
         manual: ManualNotes(
@@ -47,7 +47,7 @@ extension Subcommand {
             "command", letter: "c", value: "COMMAND", isRepeatable: true, section: "Execution",
             "Run a line as if it were typed. May be repeated."
         ).withoutValue(advise: ConsoleCommand.clusterFlagAdvice),
-        CommandFlag("database", letter: "n", value: "N", section: "Connection", "Database to select."),
+        CommandFlag("db", letter: "n", value: "N", formerly: "database", section: "Connection", "Database to select."),
         CommandFlag("ipv4", letter: "4", section: "Connection", "Prefer IPv4 addresses."),
         CommandFlag("ipv6", letter: "6", section: "Connection", "Prefer IPv6 addresses."),
         CommandFlag(

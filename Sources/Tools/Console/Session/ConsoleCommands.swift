@@ -30,17 +30,16 @@ public struct ConsoleCommand: Sendable {
                 + "redis-cli), raw, json, csv or table."
         ),
         ConsoleCommand(
-            "connect", "NODE | HOST PORT | URI",
-            "Connects to another server. If that fails, the current connection stays open."),
-        ConsoleCommand(
-            "node", "NODE", "Connects to a node by its id, its address, or its name in the views or in [console.nodes]."
-        ),
+            "connect", "[NODE | HOST PORT | URI]",
+            "Connects to another server, or to a node by its id or name. If that fails, the current connection stays "
+                + "open. Alone, it lists the named connections."),
         ConsoleCommand(
             "function", "edit LIBRARY | load FILE ...",
             "Edits a function library in $EDITOR, shows the changes and loads it; or loads libraries from files."),
         ConsoleCommand(
-            "show", "KEY [--json]",
-            "Shows a key of any type with its size and TTL, and up to 1000 elements."),
+            "show", "KEY [--nodes | --meta [--all]] [--json]",
+            "Shows a key of any type with its size and TTL, and up to 1000 elements. --nodes shows its value on each "
+                + "node, side by side. --meta shows its CRDT metadata: timestamps and each replica's contribution."),
         ConsoleCommand(
             "edit", "KEY",
             "Edits a string, hash, list, set or sorted set in $EDITOR and writes it back under WATCH, keeping "
@@ -50,8 +49,6 @@ public struct ConsoleCommand: Sendable {
         ConsoleCommand(
             "watch", "TIME [N] COMMAND",
             "Repeats a command or view every TIME, N times or until Ctrl-C, and highlights changes."),
-        ConsoleCommand("named", "Lists the named nodes."),
-        ConsoleCommand("timing", "Turns the display of reply times on or off."),
         ConsoleCommand("history", "[N]", "Shows the last lines of the history."),
         ConsoleCommand("quit", "Exits the console."),
     ]
@@ -64,34 +61,25 @@ public struct ConsoleCommand: Sendable {
                 + "memory, disk space and recent incidents. "
                 + "Press 1 to 9 to select a pane, : for a command, r to repair, w to save the screen and ? for help. In a script it "
                 + "prints once."),
-        ConsoleCommand("health", "Lists the findings of all nodes, with their evidence and the next step."),
+        ConsoleCommand("status", "[--wait TIME]", "Lists the nodes, and each finding with its next step."),
         ConsoleCommand(
             "keys", "[PATTERN]",
             "Browses the matching keys as a tree by prefix, with type, size, TTL and value. It edits, expires, deletes and "
                 + "exports them; ? lists its keys. In a script it prints the first 500."),
-        ConsoleCommand("nodes", "Lists the nodes with their state, keys, load and memory."),
         ConsoleCommand(
-            "lag", "[--watch TIME]", "Shows the replication lag between each pair of nodes, in time and in frames."),
+            "lag", "[--versions | --probe [--from NODE] [--limit TIME]]",
+            "Shows who is behind, and the lag of each link; for Redis and Valkey, that of each replica. --versions shows "
+                + "the latest write of each replica that each node has applied. --probe writes a marker on each node, and "
+                + "measures when the others see it."),
         ConsoleCommand(
             "digest", "[--partitions] [--all]",
             "Compares the data of the nodes and lists the keys that differ. On Redis and Valkey it reads "
                 + "every key; name the primary and each replica with --node."),
-        ConsoleCommand("diff", "KEY", "Shows the value of a key on each node, side by side."),
-        ConsoleCommand(
-            "meta", "KEY [--all]",
-            "Shows the CRDT metadata of a key: timestamps, each replica's contribution, expiry time and size."),
-        ConsoleCommand("map", "[--dot]", "Shows the links between nodes, with one line for each direction."),
-        ConsoleCommand(
-            "probe", "[--from NODE] [--limit TIME]",
-            "Writes a marker on each node and measures when it becomes visible on the others."),
-        ConsoleCommand(
-            "versions", "Shows the version vectors: the latest write of each replica that each node has applied."),
         ConsoleCommand("past", "[--since TIME]", "Shows the last hour of each node: rates, lag, memory, clients."),
         ConsoleCommand(
-            "events", "[--since TIME] [--all]", "Shows the log messages and slow commands of all nodes in time order."),
-        ConsoleCommand(
-            "audit", "[--since TIME] [--all]",
-            "Shows the administrative and destructive commands and the failed logins of all nodes in time order."),
+            "events", "[--audit] [--since TIME] [--all]",
+            "Shows the log messages and slow commands of all nodes in time order; with --audit, the administrative and "
+                + "destructive commands and the failed logins."),
         ConsoleCommand(
             "slow", "[--since TIME] [--all]", "Shows the slow logs of all nodes, the slowest command first."),
         ConsoleCommand(
@@ -120,6 +108,13 @@ public struct ConsoleCommand: Sendable {
             "keyspaces", "Shows each strong keyspace's owner, voters and lag, and the failures that it can survive."),
         ConsoleCommand(
             "quota", "KEY", "Shows each node's share of a quota, and how much of it is available or spent (resting)."),
+    ]
+
+    /// The commands of earlier releases.
+    static let successors = [
+        "health": ":status", "nodes": ":status", "map": ":lag", "versions": ":lag --versions", "probe": ":lag --probe",
+        "diff": ":show KEY --nodes", "meta": ":show KEY --meta", "audit": ":events --audit", "node": ":connect",
+        "named": ":connect", "timing": ":set timing",
     ]
 
     public static func named(_ name: String) -> ConsoleCommand {
@@ -162,7 +157,7 @@ public struct ConsoleCommand: Sendable {
                         + "With -c the exit status is 0 if the cluster is healthy, 1 if something is diverged, down or "
                         + "missing, and 3 if no node answers. A node whose client port cannot be reached is asked "
                         + "through one of its peers, with A2.RELAY. That needs the ACL category @admin, and covers "
-                        + "all views except :clients, :keys, :memory and the writes of :probe."
+                        + "all views except :keys, :memory and the writes of :lag --probe."
                 ] + lines(views)
             ),
             (

@@ -7,6 +7,15 @@ import A2RESP
 import A2RESPClient
 
 public enum ConsoleMain {
+    /// The subcommands and verbs that print a view, by their paths.
+    static let views = [
+        "top": ":top", "status": ":status", "cluster status": ":status", "inspect node": ":status",
+        "inspect peers": ":lag",
+        "inspect versions": ":lag --versions", "inspect digest": ":digest --all",
+    ]
+
+    public static func printsView(_ command: Subcommand) -> Bool { views[command.path] != nil }
+
     public static func run(_ arguments: ParsedArguments) -> Int32 {
         do {
             let plan = try ConsolePlan(arguments, environment: Environment.all)

@@ -1,6 +1,7 @@
 /// The parsed arguments of `a2 console`: where to connect and what to do.
 import A2Base
 import A2Commands
+import A2Health
 import A2NodeState
 import A2OS
 import A2Options
@@ -35,6 +36,7 @@ struct ConsolePlan {
         var operands = arguments.operands
         try readEndpoint(arguments, environment, &operands)
         try readSettings(arguments, environment)
+        readConnectionFlags(arguments, hasOperand: operands.count < arguments.operands.count)
         if let timeout = try arguments.duration("timeout") {
             guard timeout.milliseconds > 0 else { throw arguments.usage("--timeout: longer than 0") }
             timeoutMilliseconds = timeout.milliseconds
@@ -49,7 +51,8 @@ struct ConsolePlan {
     private mutating func readEndpoint(
         _ arguments: ParsedArguments, _ environment: [String: String], _ operands: inout [String]
     ) throws {
-        givenNodes = try arguments.values("node").map { try nodes.resolve($0) }
+        let port = try arguments.integer("port", in: 1...65535).map { UInt16($0) }
+        givenNodes = try arguments.list("node").map { try nodes.resolve($0) }
         if let uri = arguments.value("uri") {
             endpoint = try nodes.resolve(uri)
         } else if let first = operands.first, namesNode(first, arguments) {
@@ -59,16 +62,19 @@ struct ConsolePlan {
             endpoint = first
         } else if !["host", "port", "socket"].contains(where: arguments.has) {
             endpoint = try nodes.defaultEndpoint()
+        } else if !arguments.has("socket") {
+            endpoint = try nodes.endpoint(host: arguments.value("host"), port: port)
+            endpoint.name = nil
         }
         if let host = arguments.value("host") { endpoint.host = host }
-        if let port = try arguments.integer("port", in: 1...65535) { endpoint.port = UInt16(port) }
+        if let port { endpoint.port = port }
         if let path = arguments.value("socket") { endpoint.socketPath = path }
         if arguments.has("ipv4"), arguments.has("ipv6") { throw arguments.usage("-4 and -6 exclude each other") }
         if arguments.has("ipv4") { endpoint.family = .preferFour }
         if arguments.has("ipv6") { endpoint.family = .preferSix }
         for index in givenNodes.indices { givenNodes[index].family = endpoint.family }
         if let user = arguments.value("user") { endpoint.user = user }
-        if let database = try arguments.integer("database", in: 0...Int(Int32.max)) { endpoint.database = database }
+        if let database = try arguments.integer("db", in: 0...Int(Int32.max)) { endpoint.database = database }
         if let password = try password(arguments, environment) {
             let isFromFlag = ["password", "password-file", "askpass", "user"].contains(where: arguments.has)
             if isFromFlag || endpoint.password == nil { endpoint.password = password }
@@ -79,6 +85,21 @@ struct ConsolePlan {
         }
         if arguments.has("resp2"), arguments.has("resp3") { throw arguments.usage("-2 and -3 exclude each other") }
         version = arguments.has("resp2") ? .two : arguments.has("resp3") ? .three : .preferThree
+    }
+
+    /// The flags with which another command reaches the same node. A URI may contain a password, so it is not repeated.
+    private mutating func readConnectionFlags(_ arguments: ParsedArguments, hasOperand: Bool) {
+        var words: [String] = []
+        if let path = endpoint.socketPath {
+            words = ["-s", path]
+        } else if hasOperand || ["node", "uri", "host", "port"].contains(where: arguments.has) {
+            let isSaved = endpoint.name != nil || endpoint.security != nil
+            words = ["--node", (endpoint.scheme == .encrypted && !isSaved ? "rediss://" : "") + endpoint.label]
+        }
+        for flag in ["user", "password-file"] { words += arguments.value(flag).map { ["--" + flag, $0] } ?? [] }
+        if arguments.has("password") || arguments.has("askpass") { words.append("--askpass") }
+        if arguments.has("tls") { words.append("--tls") }
+        settings.connectionFlags = (words + ClientSecurity.givenFlags).map { " " + $0.shellWord }.joined()
     }
 
     /// Whether the first operand is a node. With --eval it is a key, which may look like HOST:PORT.
@@ -142,17 +163,16 @@ struct ConsolePlan {
         return words[0]
     }
 
-    /// `a2 top` is the view `:top` without a prompt.
-    private mutating func readTop(_ arguments: ParsedArguments, _ operands: [String]) throws {
+    private mutating func read(view: String, _ arguments: ParsedArguments, _ operands: [String]) throws {
         if let node = operands.first { throw arguments.usage("'\(node)' is neither an address nor the name of a node") }
-        let flags = try ["interval", "timeout"].compactMap { flag in
+        let flags = try ["interval", "timeout", "wait"].compactMap { flag in
             try arguments.duration(flag).map { " --\(flag) \($0.milliseconds)ms" }
         }
-        way = .commands([":top" + flags.joined()])
+        way = .commands([view + flags.joined()])
     }
 
     private mutating func readWay(_ arguments: ParsedArguments, _ operands: [String]) throws {
-        if arguments.subcommand.name == "top" { return try readTop(arguments, operands) }
+        if let view = ConsoleMain.views[arguments.invoked.path] { return try read(view: view, arguments, operands) }
         let modes = ConsoleMode.allCases.filter { arguments.has($0.rawValue) }
         let lines = arguments.values("command")
         if modes.count > 1 {

@@ -65,7 +65,7 @@ extension ConsoleSession {
         guard !words.isEmpty else { return fail("@\(name) must be followed by a command", ExitStatus.usage) }
         if words[0].first == UInt8(ascii: ":") {
             return fail(
-                "@\(name) must be followed by a command of the server; :node NODE goes to a node", ExitStatus.usage)
+                "@\(name) must be followed by a command of the server; :connect NODE goes to a node", ExitStatus.usage)
         }
         if name == "all" {
             let found = readCluster()

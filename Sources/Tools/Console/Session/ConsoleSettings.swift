@@ -20,6 +20,8 @@ struct ConsoleSettings {
     /// Errors of the server do not end a script.
     var goesOnAfterErrors = false
     var isQuiet = false
+    /// Those of the command line, without passwords, each after a blank.
+    var connectionFlags = ""
 
     static let names = [
         "hints", "nohints", "menu", "nomenu", "keys", "nokeys", "pager", "nopager", "status", "nostatus", "timing",

@@ -2,28 +2,23 @@
 enum HelpOverview {
     private static let groups: KeyValuePairs<String, KeyValuePairs<String, String>> = [
         "Ask": [
-            ":show KEY": "any type, size, TTL", ":edit KEY": "change it in $EDITOR",
+            ":show KEY": "--nodes: on every node", ":edit KEY": "change it in $EDITOR",
             ":groups KEY": "what is pending where", ":quota KEY": "each node's share",
             ":watch 1s CMD": "again, changes marked", "@NODE CMD": "on another node, or @all",
             "CMD | SHELL": "pipe; also :VIEW > FILE",
             ":more": "the rest of a long reply", ":function": "edit or load libraries",
-            ":probe": "time a write's way", ":audit": "who changed what",
         ],
         "Look": [
-            ":top": "what is wrong and why", ":health": "all findings",
+            ":top": "what is wrong and why", ":status": "nodes and findings",
             ":events": "what happened when", ":past": "the last hour's figures",
             ":keys PATTERN": "browse and change keys", ":memory": "what fills it, by prefix",
             ":hot": "the keys used most", ":clients": "connected and blocked",
             ":slow": "the slowest commands", ":keyspaces": "owners and voters",
-            ":nodes": "the members", ":lag": "lag between nodes", ":map": "links of nodes",
+            ":lag": "who is behind", ":digest": "which keys differ",
             ":placement": "copies and moves", ":conflicts": "locks granted twice",
-            ":digest": "which keys differ", ":diff KEY": "a key on every node", ":meta KEY": "its CRDT metadata",
-            ":versions": "the version vectors",
         ],
         "Console": [
-            ":node NODE": "go to another node", ":connect URI": "go to another server",
-            ":named": "the nodes with names",
-            ":set": "formats, hints, pager", ":timing": "time every reply", ":history": "the last lines",
+            ":connect NODE": "go to another node", ":set": "formats, timing, pager", ":history": "the last lines",
             ":help TOPIC": "GET, @list, :top, lines", ":quit": "or Ctrl-D",
         ],
     ]

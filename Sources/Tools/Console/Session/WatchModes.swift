@@ -45,7 +45,7 @@ enum WatchModes {
         text + String(repeating: " ", count: max(width - text.utf8.count, 1))
     }
 
-    static func human(_ bytes: Int64) -> String { String(humanBytes: Int(bytes)) }
+    static func human(_ bytes: Int64) -> String { String(redisBytes: Int(bytes)) }
 
     /// PING, a hundred times a second. Without a terminal a summary when it ends, or a line per window.
     static func latency(

@@ -1,4 +1,4 @@
-/// `:audit`: the merged audit logs of all nodes.
+/// `:events --audit`: the merged audit logs of all nodes.
 import A2Base
 import A2OS
 

@@ -25,6 +25,11 @@ struct ClientReading {
     /// Bounded, so that seconds can become milliseconds.
     func number(_ name: String) -> Int64 { min(max(Int64(self[name]) ?? 0, 0), 1 << 50) }
 
+    /// The session in which a peer runs the questions of a tool.
+    var isRelayOfTool: Bool {
+        self["lib-name"] == "a2-forwarded" && (self["cmd"] == "client|list" || self["cmd"].hasPrefix("a2."))
+    }
+
     var isBlocked: Bool { self["flags"].contains("b") }
 
     private var doing: ViewCell {
@@ -85,7 +90,7 @@ final class ClientSurvey: Survey {
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
         var clients = ClientReading.list(try replies[0].checked().bytes ?? []).filter {
-            $0["name"] != ClusterLink.clientName
+            $0["name"] != ClusterLink.clientName && !$0.isRelayOfTool
         }
         let now = SystemClock.monotonicMilliseconds
         defer { found[node.address] = (clients, now) }

@@ -1,6 +1,7 @@
 /// `:events` and `:slow`: the merged event logs and slow logs of all nodes.
 import A2Base
 import A2OS
+import A2RESPClient
 
 /// An entry of SLOWLOG GET.
 private struct SlowCommand {

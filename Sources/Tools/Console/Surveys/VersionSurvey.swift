@@ -1,4 +1,4 @@
-/// `:versions`: the version vectors. For each replica, the latest write that each node has applied, and in how many
+/// `:lag --versions`: the version vectors. For each replica, the latest write that each node has applied, and in how many
 /// partitions another node has a later one.
 import A2Base
 import A2OS

@@ -1,6 +1,7 @@
 /// Folds the log lines about failing and returning links into incidents: one network partition makes about twenty.
 import A2Base
 import A2OS
+import A2RESPClient
 
 /// A line of a node's log.
 struct NodeEvent {

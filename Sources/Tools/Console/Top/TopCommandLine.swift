@@ -1,4 +1,4 @@
-/// `a2 top` on the command line.
+/// `a2 top` and `a2 status` on the command line.
 import A2Options
 
 extension Subcommand {
@@ -21,9 +21,29 @@ extension Subcommand {
             ],
             environment: SharedFlags.connectionEnvironment, seeAlso: ["a2-health(7)"], sections: topSections))
 
+    public static let status = Subcommand(
+        "status", "Show the nodes, and each finding with its next step.", operands: "[NODE]", operandsMax: 1,
+        flags: [CommandFlag("wait", value: "TIME", "Wait up to this long for the cluster to become healthy.")]
+            + SharedFlags.online + [SharedFlags.json],
+        description:
+            "One reachable node is enough. A cause is listed above its consequences, and a suggested command can "
+            + "be pasted into the same shell. Notices, such as a hot key, leave the cluster healthy. --wait is the gate of "
+            + "a rolling restart, so it also passes findings that the application causes, such as conflicts. a2 help CODE "
+            + "explains a finding.",
+        examples: [
+            ("a2 status", "ask whether all is well"),
+            ("a2 status --wait 1m --json", "wait for a healthy cluster in a script"),
+        ],
+        manual: ManualNotes(
+            exitStatuses: [
+                (1, "There is a critical finding or a warning."), (3, "The node that was asked does not answer."),
+            ],
+            environment: SharedFlags.connectionEnvironment, seeAlso: ["a2-health(7)", "a2-top(1)"]))
+
     private static let topFlags = [
         CommandFlag(
-            "database", letter: "n", value: "N", section: "Connection", "Database of the memory pane. Default: 0."),
+            "db", letter: "n", value: "N", formerly: "database", section: "Connection",
+            "Database of the memory pane. Default: 0."),
         CommandFlag("interval", letter: "i", value: "TIME", "Time between refreshes. Default: 1s."),
         CommandFlag("timeout", letter: "t", value: "TIME", "Time to wait for a node. Default: 2s."),
         CommandFlag(
@@ -38,7 +58,7 @@ extension Subcommand {
                 "1 to 9 or Tab select a pane: nodes, lag, memory, hot keys, clients, slow commands, events, keyspaces, "
                     + "placement. ? lists all keys, and q quits.",
                 ": opens the command bar, where Tab completes. The name of a pane shows it. Anything else runs as "
-                    + "in a2 console, and then returns: a view such as health or diff KEY, or a command such as @us "
+                    + "in a2 console, and then returns: a view such as status or show KEY --nodes, or a command such as @us "
                     + "SCRIPT KILL. connect NODE switches to another cluster.",
                 "Enter opens the selected row, and Esc goes back. On a node, Enter shows its graphs and actions. On "
                     + "a prefix in the memory pane it shows its keys, then a value, that value on each node, and "
@@ -50,8 +70,9 @@ extension Subcommand {
             "Figures",
             [
                 "Rates and percentiles cover the last five seconds. They count the commands of applications, and "
-                    + "not administrative ones such as INFO. Latency is the time that a node spends executing a "
-                    + "command, without the network and the wait for the disk."
+                    + "not administrative ones such as INFO. Latency is the time from the arrival of a request to "
+                    + "its reply, including any wait for the disk or for other nodes, but not a wait that the client "
+                    + "asks for, as with BLPOP. OLDEST WAIT appears while a request has had no reply for half a second."
             ]
         ),
     ]

@@ -1,5 +1,6 @@
 /// The parts of `:top` that show time: the selected node, the charts and the lag pane.
 import A2Base
+import A2RESPClient
 
 extension ViewTop {
     /// At most `room` lines about one node, after an empty one: facts, gauges, and a sparkline for each figure.

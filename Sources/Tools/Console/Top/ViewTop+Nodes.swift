@@ -1,6 +1,7 @@
 /// The node table of `:top`, and its JSON.
 import A2Base
 import A2Health
+import A2RESPClient
 
 extension ViewTop {
     private func isAway(_ node: Int) -> Bool {
@@ -74,7 +75,7 @@ extension ViewTop {
             number("DISK FREE", rank: 5),
             number("KEYS", rank: 6), number("CLIENTS", rank: 10), ViewColumn(title: "DATA", isWhole: true, rank: 8),
             number("PEER WRITES/S", rank: 11), number("UNSENT", rank: 12), number("CLOCK SKEW", rank: 13),
-            number("IN TIER", rank: 4),
+            number("IN TIER", rank: 4), number("OLDEST WAIT", rank: 1),
         ])
         table.rows = nodeOrder.map { row($0, style) }
         table.hidesEmptyColumns = true
@@ -120,12 +121,21 @@ extension ViewTop {
             node.clockOffsetMilliseconds.map { ViewNumber.offset(milliseconds: $0) } ?? none,
             node.hasTier
                 ? ViewCell(ViewNumber.bytes(node.number("a2_tier_bytes")), node.isTierLow ? .warning : .plain) : none,
+            waitCell(node),
         ]
     }
 
     private func digestCell(_ index: Int) -> ViewCell {
         guard let digest, index < digest.byNode.count, let own = digest.byNode[index] else { return ViewCell("") }
         return own.diverged > 0 ? ViewCell("DIVERGED", .bad) : ViewCell(own.inFlight > 0 ? "in flight" : "equal", .dim)
+    }
+
+    /// Empty unless a request has waited for long. A node that answers nothing has no percentiles.
+    private func waitCell(_ node: NodeReading) -> ViewCell {
+        let oldest = node.number("a2_oldest_wait_ms")
+        guard oldest >= 500 else { return ViewCell("") }
+        let cause = node.information["a2_oldest_wait_cause"] ?? ""
+        return ViewCell(ViewNumber.duration(milliseconds: oldest) + " " + cause, .warning)
     }
 
     // MARK: Document
@@ -164,6 +174,7 @@ extension ViewTop {
                 "errors_per_second": .optional(load(index)?.errorsPerSecond),
                 "p50_ns": .number(isKnown ? latency(index).nanoseconds(percentile: 50) : nil),
                 "p99_ns": .number(isKnown ? latency(index).nanoseconds(percentile: 99) : nil),
+                "oldest_wait_ms": number(node.number("a2_oldest_wait_ms")),
                 "maxmemory_bytes": number(node.number("maxmemory")),
                 "tier_bytes": node.hasTier ? number(node.number("a2_tier_bytes")) : .null,
                 "disk_free_bytes": .number(isKnown ? node.disk?.freeBytes : nil),
@@ -176,5 +187,16 @@ extension ViewTop {
                 "partitions_in_flight": own.map { .number($0.inFlight) } ?? .null,
                 "partitions_diverged": own.map { .number($0.diverged) } ?? .null,
             ])
+    }
+}
+
+extension ViewNumber {
+    /// A clock's offset from the console's, highlighted only above the network's measurement error.
+    fileprivate static func offset(milliseconds: Double) -> ViewCell {
+        let magnitude = milliseconds.magnitude
+        let tone: ViewTone = magnitude >= 1000 ? .bad : magnitude >= 100 ? .warning : .plain
+        let sign = milliseconds < 0 ? "-" : "+"
+        if magnitude < 10 { return ViewCell(sign + String(fixed: magnitude, decimals: 1) + " ms", tone) }
+        return ViewCell(sign + duration(milliseconds: Int64(magnitude.rounded())), tone)
     }
 }

@@ -12,7 +12,7 @@ extension ViewTop {
         var found = reading.nodes.indices.filter { !reported.contains(reading.nodes[$0].label) }.compactMap(absence)
         found += cells(findings.filter(\.isProblem))
         found += divergence(advice: "a majority, if any, repairs it, or \(hasKeys ? "press r" : "run @all A2.SYNC")")
-        if !reading.unaddressed.isEmpty { found += reading.remarks.suffix(reading.unaddressed.count).flatMap(\.cells) }
+        found += reading.unaddressedRemarks.flatMap(\.cells)
         return found + cells(findings.filter { !$0.isProblem })
     }
 
@@ -59,7 +59,7 @@ extension ViewTop {
         let counts = [
             (reading.nodes.count { $0.condition.isSilent && !$0.isRefusing && !$0.isOutOfReach }, "down"),
             (reading.nodes.count(where: \.isOutOfReach), "unreachable"),
-            (reading.nodes.count(where: \.isCutOff), "cut off"),
+            (reading.nodes.count(where: \.isCutOff), "isolated"),
             (digest?.diverged ?? 0, "diverged"),
         ]
         let bad = counts.filter { $0.0 > 0 }.map { "\($0.0) \($0.1)" }

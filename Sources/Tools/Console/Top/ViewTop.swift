@@ -105,7 +105,7 @@ struct ViewTop: ClusterView {
             shown = Array(sentences[..<wholeCount]).wrapped(style) + sentences[wholeCount...]
         }
         if shown.count > most {
-            shown = shown.prefix(most) + [ViewLine("  and \(shown.count - most) more: :health lists them", .dim)]
+            shown = shown.prefix(most) + [ViewLine("  and \(shown.count - most) more: :status lists them", .dim)]
         }
         let top = [head(verdict(alerts), style)] + shown + (height > 12 ? [.empty] : [])
         let foot = (notice.map { [ViewLine($0, .strong)] } ?? []) + keys(style)

@@ -7,19 +7,19 @@ import A2RESP
 import A2RESPClient
 
 enum ColonViews {
-    static var names: [String] { ViewCommand.all.map(\.name) }
-
-    static var help: [(usage: String, summary: String)] { ViewCommand.all.map { ($0.usage, $0.row.summary) } }
+    static var names: [String] { ConsoleCommand.views.map(\.name) }
+    static var help: [(usage: String, summary: String)] { ConsoleCommand.views.map { ($0.usage, $0.summary) } }
 
     /// Nil when there is no view of that name.
     static func run(_ name: String, _ words: [[UInt8]], _ session: ConsoleSession) -> Int32? {
-        guard let command = ViewCommand.named(name) else { return nil }
-        if session.settings.isReadOnly, name == "probe" {
-            return session.fail("read-only: :probe writes", ExitStatus.negative)
+        guard let command = ViewCommand.named(name, words) else { return nil }
+        if session.settings.isReadOnly, command.variant == "probe" {
+            return session.fail("read-only: :lag --probe writes", ExitStatus.negative)
         }
         session.output.flush()
         // The browser has to show the server on which it changes keys.
         var context = ViewContext(endpoints: name == "keys" ? [session.endpoint] : session.viewedNodes)
+        context.connectionFlags = session.settings.connectionFlags
         context.memory = session.cluster
         context.database = session.prompt.database
         context.style = session.viewStyle

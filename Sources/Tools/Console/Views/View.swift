@@ -3,6 +3,7 @@ import A2Base
 import A2Health
 import A2OS
 import A2Options
+import A2RESPClient
 
 protocol ClusterView {
     func lines(_ style: ViewStyle) -> [ViewLine]
@@ -16,10 +17,7 @@ protocol ClusterView {
 extension ClusterView {
     /// The exit status. If no node answers, it is a network or authentication failure.
     var status: Int32 {
-        let reasons = asked.compactMap { node in
-            if case .silent(let reason) = node.condition { reason } else { nil }
-        }
-        guard reasons.count == asked.count, !asked.isEmpty else {
+        guard asked.allSatisfy(\.condition.isSilent), !asked.isEmpty else {
             return isNegative ? ExitStatus.negative : ExitStatus.success
         }
         return asked.contains(where: \.isRefusing) ? ExitStatus.authentication : ExitStatus.network
@@ -28,15 +26,16 @@ extension ClusterView {
 
 extension NodeReading {
     /// The node is reachable, but denies access.
-    var isRefusing: Bool {
-        guard case .silent(let reason) = condition else { return false }
-        return ["NOAUTH", "WRONGPASS", "NOPERM"].contains { reason.contains($0) }
-    }
+    public var isRefusing: Bool { ["NOAUTH", "WRONGPASS", "NOPERM"].contains { silence?.contains($0) == true } }
 
+    /// The word for the node's state, in the text and the JSON of every tool.
     var stateCell: ViewCell {
-        switch condition {
-        case .answering where isCutOff: ViewCell("cut off", .bad)
+        func has(_ code: Finding.Code) -> Bool { findings.contains { $0.code == code } }
+        return switch condition {
+        case .answering where isCutOff || has(.isolated): ViewCell("isolated", .bad)
         case .answering where rejectsWrites: ViewCell("read-only", .warning)
+        case .answering where has(.notReady): ViewCell("loading", .warning)
+        case .answering where has(.connectionsRefused): ViewCell("refusing", .bad)
         case .answering where findings.contains { $0.severity == .critical }: ViewCell("failing", .bad)
         case .answering: ViewCell("up", .good)
         case .foreign where information["role"] != nil: ViewCell(isReplica ? "replica" : "primary")
@@ -46,20 +45,11 @@ extension NodeReading {
         }
     }
 
-    /// The condition's name in JSON.
-    var stateWord: String {
-        switch condition {
-        case .answering: isCutOff ? "cut-off" : "up"
-        case .foreign: "foreign"
-        case .silent: isRefusing ? "refused" : isOutOfReach ? "unreachable" : "down"
-        }
-    }
-
     /// Details for the lines under a table.
     var remark: ViewLine? {
         switch condition {
         case .answering: nil
-        case .foreign where isShard: nil
+        case .foreign where isShard || isReplica || !replicas.isEmpty: nil
         case .foreign(let version): ViewLine("\(label) is \(version), not an a2 node: it has no peers", .dim)
         case .silent(let reason):
             ViewLine(labelWithAddress + (isOutOfReach ? " is not reachable from here" : "") + ": \(reason)", .bad)
@@ -76,19 +66,45 @@ extension ClusterReading {
         return Dictionary(grouping: relayed) { $0.relay?.gateway ?? "" }.sorted { $0.key < $1.key }.map {
             gateway, nodes in
             let names = nodes.count > 3 ? "\(nodes.count) nodes" : ViewNumber.list(nodes.map(\.label))
-            return ViewLine("\(names): not reachable from here, asked through \(gateway)", .dim)
+            let reason = nodes[0].relay?.reason ?? ""
+            guard ["cannot connect", "no connection"].contains(where: reason.hasPrefix) else {
+                return ViewLine("\(names): asked through \(gateway) (\(reason))", .dim)
+            }
+            return ViewLine(
+                "\(names): not reachable from here, asked through \(gateway). If applications cannot connect either, "
+                    + "check the firewall of \(nodes[0].address) (\(reason))", .dim)
         }
     }
 
     /// Under every table: which nodes did not answer and why, which have no link, other problems, and unasked nodes.
     var remarks: [ViewLine] {
-        let problems = health.findings.filter { $0.isProblem && !$0.code.isAboutLinks }
-            .map { ViewLine([$0.sentence(nowUnixMilliseconds: SystemClock.wallMilliseconds)]) }
-        return nodes.compactMap(\.remark) + cuts.map { $0.line(self) } + problems + relayRemarks
-            + unaddressed.map { peer in
-                ViewLine(
-                    "node \(peer.id)\(peer.name.isEmpty ? "" : " (\(peer.name))") is known at \(peer.address) only, its "
-                        + "peer port: name its client address with --node", .warning)
-            }
+        let codes = health.findings.filter { $0.isProblem && !$0.code.isAboutLinks }.map { "\($0.code) on \($0.place)" }
+        let more = codes.count > 2 ? " and \(codes.count - 2) more" : ""
+        let problems =
+            codes.isEmpty
+            ? [] : [ViewLine("see :status for \(codes.prefix(2).joined(separator: ", "))\(more)", .warning)]
+        return nodes.compactMap(\.remark) + cuts.map { $0.line(self) } + problems + relayRemarks + unaddressedRemarks
+    }
+
+    var unaddressedRemarks: [ViewLine] {
+        unaddressed.map { peer in
+            ViewLine(
+                "node \(peer.id)\(peer.name.isEmpty ? "" : " (\(peer.name))") is known at \(peer.address) only, its "
+                    + "peer port: name its client address with --node", .warning)
+        }
+    }
+}
+
+extension Finding {
+    var tone: ViewTone {
+        switch severity {
+        case .critical: .bad
+        case .warning: .warning
+        case .notice: .plain
+        }
+    }
+
+    func sentence(nowUnixMilliseconds now: Int64) -> ViewCell {
+        ViewCell(ViewText.plain("\(summary(nowUnixMilliseconds: now)). Next: \(nextStep)"), tone)
     }
 }

@@ -18,6 +18,7 @@ struct ViewContext {
     /// Standard input and output are a terminal, so that `:top` may take it.
     var isTerminal = false
     var isReadOnly = false
+    var connectionFlags = ""
     var isStopped: () -> Bool = { false }
     /// Runs a line of the console for the command bar. Returns whether the view continues.
     var runLine: (String) -> Bool = { _ in true }
@@ -35,6 +36,8 @@ struct ViewUsage: Error, Equatable, CustomStringConvertible {
 
 struct ViewCommand: Sendable {
     let row: ConsoleCommand
+    /// The flag that selects this view among those of one name.
+    let variant: String?
     /// The view's own flags, without and with a value.
     let flags: [String]
     let valued: [String]
@@ -43,11 +46,13 @@ struct ViewCommand: Sendable {
     fileprivate let run: @Sendable (ViewInvocation) throws(ViewUsage) -> Int32
 
     private init(
-        _ name: String, flags: [String] = [], valued: [String] = [], takesKey: Bool = false, defaultKey: String? = nil,
+        _ name: String, variant: String? = nil, flags: [String] = [], valued: [String] = [], takesKey: Bool = false,
+        defaultKey: String? = nil,
         run: @escaping @Sendable (ViewInvocation) throws(ViewUsage) -> Int32
     ) {
         row = ConsoleCommand.named(name)
-        self.flags = flags
+        self.variant = variant
+        self.flags = flags + (variant.map { [$0] } ?? [])
         self.valued = valued
         self.takesKey = takesKey
         self.defaultKey = defaultKey
@@ -59,21 +64,19 @@ struct ViewCommand: Sendable {
 
     static let all: [ViewCommand] = [
         ViewCommand("top", valued: ["interval"], run: top),
-        ViewCommand("health", run: { $0.run(HealthSurvey(), rowsMax: .max) }),
+        ViewCommand("status", valued: ["wait"], run: status),
         ViewCommand("keys", takesKey: true, defaultKey: "*", run: KeyBrowser.run),
-        ViewCommand("nodes", run: { $0.show($0.questions.nodes()) }),
-        ViewCommand("lag", valued: ["watch"], run: lag),
+        ViewCommand("lag", variant: "versions", run: { $0.run(VersionSurvey(), rowsMax: .max) }),
+        ViewCommand("lag", variant: "probe", valued: ["from", "limit"], run: probe),
+        ViewCommand("lag", run: { $0.show($0.questions.lag()) }),
         ViewCommand("digest", flags: ["partitions", "all"], run: SurveyCommands.digest),
-        ViewCommand("diff", takesKey: true, run: { $0.show($0.questions.diff($0.key)) }),
+        ViewCommand("show", variant: "nodes", takesKey: true, run: { $0.show($0.questions.diff($0.key)) }),
         ViewCommand(
-            "meta", flags: ["all"], takesKey: true,
+            "show", variant: "meta", flags: ["all"], takesKey: true,
             run: { $0.show($0.questions.meta($0.key, all: $0.has("all"))) }),
-        ViewCommand("map", flags: ["dot"], run: map),
-        ViewCommand("probe", valued: ["from", "limit"], run: probe),
-        ViewCommand("versions", run: { $0.run(VersionSurvey(), rowsMax: .max) }),
         ViewCommand("past", valued: ["since"], run: SurveyCommands.past),
+        ViewCommand("events", variant: "audit", flags: ["all"], valued: ["since"], run: SurveyCommands.audit),
         ViewCommand("events", flags: ["all"], valued: ["since"], run: SurveyCommands.events),
-        ViewCommand("audit", flags: ["all"], valued: ["since"], run: SurveyCommands.audit),
         ViewCommand("slow", flags: ["all"], valued: ["since"], run: SurveyCommands.slow),
         ViewCommand("clients", flags: ["all", "blocked"], valued: ["by"], run: SurveyCommands.clients),
         ViewCommand("memory", flags: ["all"], valued: ["limit"], run: SurveyCommands.memory),
@@ -89,7 +92,10 @@ struct ViewCommand: Sendable {
             run: { $0.run(QuotaSurvey(key: $0.key), database: $0.context.database, rowsMax: .max) }),
     ]
 
-    static func named(_ name: String) -> ViewCommand? { all.first { $0.name == name } }
+    /// `words` follow the name.
+    static func named(_ name: String, _ words: [[UInt8]]) -> ViewCommand? {
+        all.first { $0.name == name && $0.variant.map { words.contains(Array("--\($0)".utf8)) } != false }
+    }
 
     /// Takes the words after the name. Returns the exit status.
     func run(_ words: [[UInt8]], _ context: ViewContext) throws(ViewUsage) -> Int32 {
@@ -187,28 +193,21 @@ struct ViewInvocation {
 }
 
 @Sendable
-private func lag(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
-    guard let interval = try invocation.milliseconds("watch") else {
-        return invocation.show(invocation.questions.lag())
-    }
+private func status(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
+    let wait = invocation.value("wait") == "0ms" ? 0 : try invocation.milliseconds("wait", hoursMax: 1000)
+    let deadline = SystemClock.monotonicMilliseconds + (wait ?? 0)
+    let gatherer = invocation.questions.gatherer
+    // A machine that is off answers nothing, and must not delay the answer.
+    if !invocation.has("timeout") { gatherer.limits.peerConnectMilliseconds = 600 }
     while true {
-        let started = SystemClock.monotonicMilliseconds
-        let view = invocation.questions.lag()
-        if !invocation.context.isJSON {
-            invocation.context.print(ViewNumber.timeOfDay(unixMilliseconds: SystemClock.wallMilliseconds) + "Z\n")
-        }
-        let status = invocation.show(view)
-        let passed = SystemClock.monotonicMilliseconds - started
-        guard invocation.pause(milliseconds: max(interval - passed, 0)) else { return status }
+        let view = ViewStatus(
+            reading: gatherer.read(), connectionFlags: invocation.context.connectionFlags, isGate: wait != nil)
+        // A node that does not answer may be restarting.
+        guard [ExitStatus.negative, ExitStatus.network].contains(view.status),
+            SystemClock.monotonicMilliseconds < deadline,
+            invocation.pause(milliseconds: 250)
+        else { return invocation.show(view) }
     }
-}
-
-@Sendable
-private func map(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
-    guard invocation.has("dot") else { return invocation.show(invocation.questions.map()) }
-    let view = invocation.questions.map(isDot: true)
-    invocation.context.print(view.lines(ViewStyle(width: .max)).written(ViewStyle(width: .max)))
-    return view.status
 }
 
 @Sendable
@@ -235,11 +234,12 @@ private func top(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
     let session = ViewTopSession(watch, context)
     defer { session.close() }
     if context.isTerminal, !context.isJSON, let status = session.runFullScreen() { return status }
-    // For a script, print once, after digests were compared and differences resampled.
+    // For a script, print once, after digests were compared and differences resampled, unless that takes long.
     watch.isHurried = true
+    let deadline = SystemClock.monotonicMilliseconds + watch.gatherer.limits.silenceMilliseconds
     while !context.isStopped() {
         _ = session.turn()
-        if session.isComplete { break }
+        if session.isComplete || watch.reading != nil && SystemClock.monotonicMilliseconds > deadline { break }
         ClusterPoll.sleep(until: session.links, timeoutMilliseconds: 20)
     }
     guard let view = session.view(context.style) else { return ExitStatus.negative }

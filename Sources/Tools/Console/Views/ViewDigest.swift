@@ -1,6 +1,7 @@
 /// `:digest`: whether the nodes agree, and if not, which keys differ and why.
 import A2Base
 import A2NodeState
+import A2RESPClient
 
 struct ViewDigest: ClusterView {
     let reading: DigestReading
@@ -22,13 +23,21 @@ struct ViewDigest: ClusterView {
     }
 
     var asked: [NodeReading] { reading.cluster.nodes }
-    var isNegative: Bool { reading.agreement == .diverged || !leftOut.isEmpty }
+    var isNegative: Bool {
+        reading.agreement == .diverged || !leftOut.isEmpty || !reading.missing.isEmpty
+            || !reading.differingKeyspaces.isEmpty
+    }
 
-    /// The nodes whose data the verdict does not cover: they are down, unaddressed, or not a2.
+    /// What the verdict does not cover, such as the nodes that are down, unaddressed, or not a2.
     private var leftOut: [String] {
-        reading.cluster.nodes.indices.filter { place in !reading.compared.contains { $0.index == place } }
-            .map { reading.cluster.nodes[$0].label } + reading.cluster.unaddressed.map { "node \($0.id)" }
-            + (reading.partitionsWithoutCopy > 0 ? [Self.counted(reading.partitionsWithoutCopy, "partition")] : [])
+        let cluster = reading.cluster
+        let nodes = cluster.nodes.indices.filter { place in !reading.compared.contains { $0.index == place } }
+        // A user who may not list the peers still learns their number.
+        let hasHiddenPeers = cluster.nodes.contains { $0.isAnswering && $0.peers.isEmpty && $0.number("a2_peers") > 0 }
+        return nodes.map { cluster.nodes[$0].label } + cluster.unaddressed.map { "node \($0.id)" }
+            + (hasHiddenPeers ? ["the peers that this user may not list"] : [])
+            + (reading.partitionsWithoutCopy > 0 ? [ViewNumber.count(reading.partitionsWithoutCopy, "partition")] : [])
+            + reading.keyspacesOmitted.map { "the keyspace " + $0 }
     }
 
     private var isIncomplete: Bool { reading.agreement == .equal && !leftOut.isEmpty }
@@ -43,11 +52,11 @@ struct ViewDigest: ClusterView {
             let root = place.map { reading.compared[$0].root } ?? style.none
             table.rows.append([ViewCell(node.label, .strong), ViewCell(root), place.map(stateCell) ?? node.stateCell])
         }
-        var lines =
-            table.lines(style) + [.empty] + ([verdict] + comparisonLines + reading.missing.map(line)).wrapped(style)
-        if showsPartitions { lines += [.empty] + picture(style) }
-        if !reading.keys.isEmpty { lines += [.empty] + keyLines(style) }
-        return lines + reading.cluster.remarks.wrapped(style)
+        var lines = [sentence].wrapped(style) + [.empty]
+        if !reading.keys.isEmpty { lines += keyLines(style) + [.empty] }
+        if showsPartitions { lines += picture(style) + [.empty] }
+        let details = partitionLines + comparisonLines + reading.missing.prefix(showsAll ? .max : 4).map(line)
+        return lines + table.lines(style) + (details + reading.cluster.remarks).wrapped(style)
     }
 
     /// Nil until each node has compared all its partitions with a peer.
@@ -60,7 +69,7 @@ struct ViewDigest: ClusterView {
     private var comparisonLines: [ViewLine] {
         guard let age = oldestComparisonMilliseconds else { return [] }
         let found = reading.compared.map { reading.cluster.nodes[$0.index].keysDiverged }.max() ?? 0
-        let result = found == 0 ? "no difference" : Self.counted(Int(found), "differing key") + " since the start"
+        let result = found == 0 ? "no difference" : ViewNumber.count(Int(found), "differing key") + " since the start"
         let text = "anti-entropy has compared every partition within \(ViewNumber.duration(milliseconds: age))"
         return [ViewLine("\(text), and found \(result)", found == 0 ? .good : .warning)]
     }
@@ -69,7 +78,7 @@ struct ViewDigest: ClusterView {
         guard let agreement = reading.agreement else {
             return reading.cluster.nodes[reading.compared[place].index].stateCell
         }
-        guard agreement != .equal else { return ViewCell("equal", .good) }
+        guard agreement != .equal else { return isIncomplete ? ViewCell("compared") : ViewCell("equal", .good) }
         // The roots of a spread cluster differ anyway.
         guard !reading.cluster.isSpread else {
             return reading.keys.contains { $0.outliers.contains(place) }
@@ -79,40 +88,56 @@ struct ViewDigest: ClusterView {
         return roots.outliers.contains(place) ? ViewCell("differs", agreement.tone) : ViewCell("")
     }
 
-    private var verdict: ViewLine {
-        let count = reading.compared.count
+    /// The answer: "eu and us agree; ap is 6.7 s behind and differs in 2 keys".
+    var sentence: ViewLine {
+        let omission = leftOut.isEmpty ? [] : [ViewNumber.list(leftOut) + " could not be compared"]
         guard let agreement = reading.agreement else {
-            if count == 1, !leftOut.isEmpty {
-                return ViewLine("INCOMPLETE: \(leftOut.joined(separator: ", ")) not compared", .warning)
+            if reading.compared.isEmpty {
+                return ViewLine("No a2 node answers. To compare Redis or Valkey servers, name each with --node.", .dim)
             }
             return ViewLine(
-                count == 0
-                    ? "no a2 node to ask for a digest; to compare Redis or Valkey servers, name each with --node"
-                    : "one a2 node: nothing to compare it with", .dim)
+                (omission.first ?? "There is no second node to compare with") + ".", isNegative ? .warning : .dim)
         }
-        let waited =
-            reading.waitedMilliseconds > 0
-            ? ", looked at again after \(ViewNumber.duration(milliseconds: reading.waitedMilliseconds))" : ""
-        switch agreement {
-        case .equal where isIncomplete:
-            return ViewLine(
-                "INCOMPLETE: \(leftOut.joined(separator: ", ")) not compared; the other \(count) nodes agree\(waited)",
-                .warning)
-        case .equal where reading.cluster.isSpread:
-            return ViewLine("equal: the copies of each partition agree, on \(count) nodes\(waited)", .good)
-        case .equal: return ViewLine("equal: \(count) nodes show the same data\(waited)", .good)
-        case .inFlight:
-            return ViewLine("in flight: \(partitionCounts), none diverged\(waited)", .warning)
-        case .diverged: return ViewLine("DIVERGED: \(partitionCounts)\(waited)", .bad)
+        let faults = reading.compared.indices.map(fault)
+        let agreeing = faults.indices.filter { faults[$0] == nil }.map(reading.label)
+        var clauses = faults.compactMap { $0 }
+        if clauses.isEmpty, agreement == .diverged {
+            clauses = ["the nodes have diverged in " + ViewNumber.count(reading.count(.diverged), "partition")]
+        } else if !reading.differingKeyspaces.isEmpty {
+            clauses.append("the copies of the keyspace \(ViewNumber.list(reading.differingKeyspaces)) differ")
+        } else if agreeing.count > 1 {
+            let who =
+                clauses.isEmpty && omission.isEmpty
+                ? "All \(agreeing.count) nodes agree" : ViewNumber.subject(agreeing, "", "agree")
+            clauses.insert(
+                who + (clauses.isEmpty && agreement == .inFlight ? ", apart from writes in flight" : ""), at: 0)
         }
+        let tone = agreement == .diverged ? .bad : isNegative ? .warning : ViewTone.good
+        return ViewLine((clauses + omission).joined(separator: "; ") + ".", tone)
     }
 
-    private var partitionCounts: String {
+    /// Nil for a compared node that has no difference of its own, other than writes in flight.
+    private func fault(of place: Int) -> String? {
+        let diverged = reading.keys.count { $0.agreement == .diverged && $0.outliers.contains(place) }
+        if diverged > 0 { return "\(reading.label(place)) has diverged in " + ViewNumber.count(diverged, "key") }
+        // Across a broken link both sides lack writes. The node that is cut off is the one to name.
+        let hasCutOff = reading.cluster.nodes.contains(where: \.isCutOff)
+        let isCutOff = reading.cluster.nodes[reading.compared[place].index].isCutOff
+        let age = reading.missing.filter { $0.node == place }.map(\.milliseconds).max()
+        guard hasCutOff ? isCutOff && !reading.missing.isEmpty : age != nil else { return nil }
+        let count = reading.keys.count { $0.outliers.contains(place) }
+        let least = reading.keysOmitted + reading.partitionsOmitted > 0 ? "at least " : ""
+        return "\(reading.label(place)) is "
+            + (age.map { ViewNumber.duration(milliseconds: $0) + " behind" } ?? "isolated")
+            + (count > 0 ? " and differs in \(least)" + ViewNumber.count(count, "key") : "")
+    }
+
+    private var partitionLines: [ViewLine] {
+        guard reading.count(.equal) < Slots.partitionCount else { return [] }
         let parts = [(Agreement.diverged, "diverged"), (.inFlight, "in flight"), (.equal, "equal")]
-        return parts.compactMap { agreement, word in
-            let count = reading.count(agreement)
-            return count > 0 ? "\(count) \(word)" : nil
-        }.joined(separator: ", ") + " of \(Slots.partitionCount) partitions"
+        let counts = parts.filter { reading.count($0.0) > 0 }.map { "\(reading.count($0)) \($1)" }
+        let waited = ViewNumber.duration(milliseconds: reading.waitedMilliseconds)
+        return [ViewLine("partitions: \(counts.joined(separator: ", ")); compared twice within \(waited)", .dim)]
     }
 
     private func line(_ missing: MissingWrites) -> ViewLine {
@@ -120,7 +145,7 @@ struct ViewDigest: ClusterView {
         let age = ViewNumber.duration(milliseconds: missing.milliseconds)
         return ViewLine(
             "\(reading.label(missing.node)) lacks writes of \(author ?? "replica \(missing.replica)"): "
-                + "\(Self.counted(missing.partitions, "partition")), for \(age) at least", .warning)
+                + "\(ViewNumber.count(missing.partitions, "partition")), for \(age) at least", .warning)
     }
 
     // MARK: Partitions
@@ -150,20 +175,19 @@ struct ViewDigest: ClusterView {
         var lines = isTight ? keyTable(showsFingerprints: false).lines(style) : full
         let hidden = reading.keys.count - shownKeys.count
         if hidden > 0 {
-            lines.append(ViewLine("and \(Self.counted(hidden, "more key")) in flight: --all lists them", .dim))
+            lines.append(ViewLine("and \(ViewNumber.count(hidden, "more key")) in flight: --all lists them", .dim))
         }
         if reading.keysOmitted > 0 {
-            lines.append(ViewLine("and \(Self.counted(reading.keysOmitted, "more key"))", .dim))
+            lines.append(ViewLine("and \(ViewNumber.count(reading.keysOmitted, "more key"))", .dim))
         }
         if reading.partitionsOmitted > 0 {
             lines.append(
                 ViewLine(
-                    "\(Self.counted(reading.partitionsOmitted, "more partition")) not looked into: --all does", .dim))
+                    "\(ViewNumber.count(reading.partitionsOmitted, "more partition")) not looked into: --all does", .dim
+                ))
         }
         return lines.wrapped(style)
     }
-
-    private static func counted(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count == 1 ? "" : "s")" }
 
     private func keyTable(showsFingerprints: Bool) -> ViewTable {
         let keys = shownKeys
@@ -207,6 +231,8 @@ struct ViewDigest: ClusterView {
             "digest",
             [
                 "state": .text(isIncomplete ? "incomplete" : reading.agreement?.word),
+                "summary": .text(sentence.cells[0].text),
+                "keyspaces_differing": .list((reading.differingKeyspaces + reading.busyKeyspaces).map { .text($0) }),
                 "not_compared": .list(leftOut.map { .text($0) }), "waited_ms": .integer(reading.waitedMilliseconds),
                 "nodes": .list(
                     reading.cluster.nodes.enumerated().map { index, node in

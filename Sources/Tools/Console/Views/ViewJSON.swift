@@ -11,10 +11,10 @@ extension JSONValue {
     }
 
     static func node(_ node: NodeReading, _ members: JSONValue) -> JSONValue {
-        let reason: String? = if case .silent(let text) = node.condition { text } else { nil }
         let head: JSONValue = [
             "name": .text(node.label), "id": .number(node.id.map { Int64($0) }), "address": .text(node.address),
-            "state": .text(node.stateWord), "reason": .text(reason), "asked_through": .text(node.relay?.gateway),
+            "state": .text(node.stateCell.text), "reason": .text(node.silence),
+            "asked_through": .text(node.relay?.gateway),
         ]
         return head.adding(members)
     }

@@ -3,21 +3,87 @@
 /// Rows are readers and columns are writers. A cell shows the reader's lag and the number of the writer's frames that
 /// it has not acknowledged. If the matrix does not fit, its cells are listed, the worst first.
 import A2Base
+import A2Health
 
 struct ViewLag: ClusterView {
     let reading: ClusterReading
 
-    var isNegative: Bool { !reading.isWhole }
+    var isNegative: Bool {
+        !reading.isWhole || replicas.contains { $0.state != "online" }
+            || reading.nodes.contains { $0.condition.isForeign && $0.information["master_link_status"] == "down" }
+    }
+
     var asked: [NodeReading] { reading.nodes }
 
     private var ours: [Int] { reading.nodes.indices.filter { reading.nodes[$0].id != nil } }
 
     func lines(_ style: ViewStyle) -> [ViewLine] {
-        guard ours.count > 1 else {
-            return [ViewLine("no two a2 nodes to compare", .dim)] + reading.remarks.wrapped(style)
+        let detail = ours.count > 1 ? [.empty] + matrixOrList(style) : []
+        let tunnels = reading.health.findings.filter { $0.code == "link-tunnelled" }.map {
+            ViewLine("\($0.place): \($0.evidence)", .dim)
         }
-        return matrixOrList(style) + reading.remarks.wrapped(style)
+        return [sentence].wrapped(style) + detail + (reading.remarks + tunnels).wrapped(style)
     }
+
+    /// A shorter lag is the normal delay of a network.
+    private static let behindMillisecondsMin: Int64 = 1000
+
+    /// The answer: "eu and us are up to date; ap is 6.7 s behind".
+    var sentence: ViewLine {
+        guard ours.count > 1 else { return replicaSentence }
+        func lag(_ reader: Int, _ writer: Int) -> Int64? {
+            let link = reading.link(reader: reader, writer: writer)
+            return link.lagMilliseconds.flatMap { $0 >= Self.behindMillisecondsMin ? $0 : nil }
+        }
+        func labels(_ nodes: [Int]) -> [String] { nodes.map { reading.nodes[$0].label } }
+        var clauses: [String] = []
+        var rest = ours.filter { reading.nodes[$0].isAnswering && !reading.nodes[$0].isCutOff }
+        for node in ours where !rest.contains(node) {
+            clauses.append("\(reading.nodes[node].label) is \(reading.nodes[node].stateCell.text)")
+        }
+        // A node that is behind most others is the one to blame, even if its own writes are late too.
+        for node in rest where rest.count > 2 {
+            let lags = rest.compactMap { lag(node, $0) }
+            guard lags.count * 2 >= rest.count, let most = lags.max() else { continue }
+            clauses.append("\(reading.nodes[node].label) is \(ViewNumber.duration(milliseconds: most)) behind")
+            rest.removeAll { $0 == node }
+        }
+        var late: [Int] = []
+        for writer in rest {
+            let name = reading.nodes[writer].label
+            let behind = rest.filter { lag($0, writer) != nil }
+            if let most = behind.compactMap({ lag($0, writer) }).max() {
+                clauses.append(
+                    ViewNumber.subject(labels(behind)) + " \(ViewNumber.duration(milliseconds: most)) behind \(name)")
+            }
+            let unlinked = rest.filter { $0 != writer && reading.link(reader: $0, writer: writer).state != .up }
+            if !unlinked.isEmpty { clauses.append(ViewNumber.subject(labels(unlinked)) + " missing writes of \(name)") }
+            late += behind + unlinked
+        }
+        guard clauses.isEmpty else {
+            let current = labels(rest.filter { !late.contains($0) })
+            let head = current.count > 1 ? [ViewNumber.subject(current) + " up to date"] : []
+            return ViewLine((head + clauses).joined(separator: "; ") + ".", .warning)
+        }
+        let most = reading.lagMaxMilliseconds.map { ", within " + ViewNumber.duration(milliseconds: max($0, 1)) } ?? ""
+        return ViewLine("All \(ours.count) nodes are up to date\(most).", .good)
+    }
+
+    /// For Redis and Valkey. Only a primary knows how far its replicas are behind.
+    private var replicaSentence: ViewLine {
+        var clauses = replicas.map { "the replica \($0.address) \($0.standing)" }
+        for node in reading.nodes where clauses.isEmpty && node.isReplica && node.condition.isForeign {
+            let primary = ["master_host", "master_port"].compactMap { node.information[$0] }.joined(separator: ":")
+            clauses.append(
+                node.information["master_link_status"] == "up"
+                    ? "\(node.label) follows \(primary); ask that server how far it is behind"
+                    : "\(node.label) has no link with its primary \(primary)")
+        }
+        if clauses.isEmpty { return ViewLine("There is no second node to compare with.", .dim) }
+        return ViewLine(clauses.joined(separator: "; ") + ".", isNegative ? .warning : .plain)
+    }
+
+    private var replicas: [ForeignReplica] { reading.nodes.flatMap(\.replicas) }
 
     private func matrixOrList(_ style: ViewStyle) -> [ViewLine] {
         let matrix = matrixLines(style)
@@ -70,8 +136,8 @@ struct ViewLag: ClusterView {
         var tone = ViewTone.plain
         switch link.state {
         case .unknown: return ViewCell("?", .dim)
-        case .impaired(let word):
-            words.append(word)
+        case .impaired(let state):
+            words.append(state.rawValue)
             tone = .bad
         case .up:
             if let lag = link.lagMilliseconds, lag >= 1000 { tone = lag >= 10_000 ? .bad : .warning }
@@ -91,6 +157,14 @@ struct ViewLag: ClusterView {
             [
                 "whole": .boolean(reading.isWhole), "lag_max_ms": .number(reading.lagMaxMilliseconds),
                 "nodes": .list(reading.nodes.map { .node($0, [:]) }), "links": Self.links(reading),
+                "summary": .text(sentence.cells[0].text),
+                "replicas": .list(
+                    replicas.map {
+                        [
+                            "address": .text($0.address), "state": .text($0.state),
+                            "behind_bytes": .integer($0.behindBytes),
+                        ]
+                    }),
             ])
     }
 
@@ -113,7 +187,7 @@ extension LinkReading.State {
     var word: String {
         switch self {
         case .up: "up"
-        case .impaired(let word): word
+        case .impaired(let state): state.rawValue
         case .unknown: "unknown"
         }
     }

@@ -1,4 +1,4 @@
-/// `:probe`: how long a write on one node takes to become visible on each other.
+/// `:lag --probe`: how long a write on one node takes to become visible on each other.
 import A2Base
 
 enum ProbeOutcome: Equatable {

@@ -1,4 +1,4 @@
-/// The table of `:diff` and `:meta`: a row for each attribute and a column for each node.
+/// The table of `:show --nodes` and `:show --meta`: a row for each attribute and a column for each node.
 import A2Base
 
 struct SideCell: Equatable {

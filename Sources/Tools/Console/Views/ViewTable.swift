@@ -50,6 +50,8 @@ struct ViewCell: Equatable {
 
 struct ViewLine: Equatable {
     var cells: [ViewCell]
+    /// A command to paste, which the terminal may wrap but the view must not cut.
+    var isCommand = false
 
     init(_ cells: [ViewCell]) { self.cells = cells }
 
@@ -61,7 +63,7 @@ struct ViewLine: Equatable {
 
     func written(_ style: ViewStyle) -> String {
         var text = ""
-        var room = style.width
+        var room = isCommand ? .max : style.width
         for cell in cells where !cell.text.isEmpty {
             guard room > 0 else { break }
             let kept = ViewText.cut(ViewText.plain(cell.text), to: room, isUnicode: style.isUnicode)
@@ -98,8 +100,10 @@ extension ViewLine {
         var lines = [""]
         var words = ViewNumber.words(of: cell.text)
         // A command is pasted, and its first part alone may mean something else.
-        if let next = cell.text.firstRange(of: "Next: A2.KEYSPACE ADOPT ") {
-            let start = cell.text.index(next.lowerBound, offsetBy: "Next: ".count)
+        if let advice = cell.text.firstRange(of: "Next: "),
+            let next = cell.text[advice.upperBound...].firstRange(of: ": a2 ")
+        {
+            let start = cell.text.index(next.lowerBound, offsetBy: 2)
             words = ViewNumber.words(of: String(cell.text[..<start]))
             words.append(String(cell.text[start...]))
         }

@@ -131,6 +131,11 @@ enum ViewNumber {
         names.count > 1 ? names.dropLast().joined(separator: ", ") + " and " + names[names.count - 1] : names.joined()
     }
 
+    /// "a is", "a and b are", "12 nodes are".
+    static func subject(_ names: [String], _ one: String = "is", _ several: String = "are") -> String {
+        (names.count > 4 ? "\(names.count) nodes" : list(names)) + " " + (names.count == 1 ? one : several)
+    }
+
     /// For durations with one-second resolution.
     static func duration(seconds: Int64) -> String {
         seconds < 60 ? "\(seconds) s" : duration(milliseconds: min(seconds, 1 << 50) * 1000)
@@ -163,14 +168,7 @@ enum ViewNumber {
         String(fixed: Double(part) * 100 / Double(max(whole, 1)), decimals: 0) + "%"
     }
 
-    /// "512 B", "1.5 KB", "2.0 GB".
-    static func bytes(_ value: Int64) -> String {
-        let units: [(Double, String)] = [(0x1p40, "TB"), (0x1p30, "GB"), (0x1p20, "MB"), (0x1p10, "KB")]
-        for (size, name) in units where Double(value) >= size {
-            return String(fixed: Double(value) / size, decimals: 1) + " \(name)"
-        }
-        return "\(value) B"
-    }
+    static func bytes(_ value: Int64) -> String { String(humanBytes: Int(value)) }
 }
 
 extension ViewNumber {

@@ -28,7 +28,7 @@ struct ImportedSnapshot {
     init(_ source: any ImportSource, _ rules: ImportRules, _ tool: Tool, boundBytes: Int = boundBytesDefault) throws {
         let node = try tool.arguments.integer("node-id", in: 1...255) ?? 1
         self.init(
-            source, rules, replica: Replica(node: UInt8(node)), cluster: tool.value("cluster") ?? "a2",
+            source, rules, replica: Replica(node: UInt8(node)), cluster: tool.value("cluster-name") ?? "a2",
             boundBytes: boundBytes)
     }
 

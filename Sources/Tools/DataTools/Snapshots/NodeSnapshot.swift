@@ -37,7 +37,7 @@ final class NodeSnapshot: SnapshotSource {
         }
         let replica = info["a2_replica"].flatMap { StampText.replica($0) } ?? Replica(node: UInt8(id))
         let incarnation = info["a2_incarnation"].flatMap { UInt128($0, radix: 16) } ?? 0
-        let peers = try connection.ask("A2.PEERS").elements ?? []
+        let peers = PeerReading.all(in: try connection.ask(PeerReading.command))
         let clusterID = info["a2_cluster_id"].flatMap { UInt128($0, radix: 16) }.flatMap { ClusterID(rawValue: $0) }
         isSpread = info["a2_spread"] == "1"
         holders = isSpread && readsCluster ? try PartitionHolders(connection, clusterID: info["a2_cluster_id"]) : nil

@@ -131,6 +131,27 @@ struct UndoMoment {
     private static func findFlush(
         _ number: Int, in archives: [LogArchive], _ histories: [KeyspaceHistory], _ tool: Tool
     ) throws -> UndoMoment {
+        let flushes = try flushes(atLeast: number, in: archives, histories, tool)
+        guard flushes.count >= number else {
+            throw ToolFailure.refused(
+                "the log holds \(flushes.isEmpty ? "no" : "only \(flushes.count)") FLUSHALL or FLUSHDB; \(archives[0].reachText). "
+                    + "Try the node that received the command, or give a time")
+        }
+        let flush = flushes[number - 1]
+        if let earlier = flushes.dropFirst(number).first?.end.unixMilliseconds,
+            earlier >= flush.end.unixMilliseconds - nearMilliseconds
+        {
+            tool.warn(
+                "another flush came shortly before, at \(TimeText.utc(earlier)): the time flush:\(number + 1) undoes that one"
+            )
+        }
+        return flush
+    }
+
+    /// The last first. There are fewer if the log holds no more.
+    static func flushes(
+        atLeast number: Int, in archives: [LogArchive], _ histories: [KeyspaceHistory], _ tool: Tool
+    ) throws -> [UndoMoment] {
         let archive = archives[0]
         let strongParts = try Flush.strongParts(in: histories)
         let logged = try archives.map { try flushParts(number, in: $0, strongParts: strongParts, tool: tool) }
@@ -140,28 +161,16 @@ struct UndoMoment {
             parts = logged.joined().sorted { $0.unixMilliseconds < $1.unixMilliseconds }
                 .filter { seen[$0.header.partition, default: []].insert($0.header.stamp).inserted }
         }
-        let flushes = Flush.lastFirst(of: parts, strongParts, isSpread: archive.isSpread)
-        guard flushes.count >= number else {
-            throw ToolFailure.refused(
-                "the log holds \(flushes.isEmpty ? "no" : "only \(flushes.count)") FLUSHALL or FLUSHDB; \(archive.reachText). "
-                    + "Try the node that received the command, or give a time")
+        return Flush.lastFirst(of: parts, strongParts, isSpread: archive.isSpread).map { flush in
+            UndoMoment(
+                end: PastEnd(unixMilliseconds: flush.unixMilliseconds, frames: flush.frames),
+                event: flush.last.map { "a flush on \($0.header.origin.label)" } ?? "a flush of strong keys",
+                databases: flush.databases, strongFrames: flush.strongFrames,
+                loggedFrames: logged.map { parts in
+                    PartitionSet(
+                        parts.filter { flush.frames[$0.header.partition] == $0.header.stamp }.map(\.header.partition))
+                })
         }
-        let flush = flushes[number - 1]
-        if let earlier = flushes.dropFirst(number).first?.unixMilliseconds,
-            earlier >= flush.unixMilliseconds - nearMilliseconds
-        {
-            tool.warn(
-                "another flush came shortly before, at \(TimeText.utc(earlier)): --until flush:\(number + 1) undoes that one"
-            )
-        }
-        return UndoMoment(
-            end: PastEnd(unixMilliseconds: flush.unixMilliseconds, frames: flush.frames),
-            event: flush.last.map { "a flush on \($0.header.origin.label)" } ?? "a flush of strong keys",
-            databases: flush.databases, strongFrames: flush.strongFrames,
-            loggedFrames: logged.map { parts in
-                PartitionSet(
-                    parts.filter { flush.frames[$0.header.partition] == $0.header.stamp }.map(\.header.partition))
-            })
     }
 }
 

@@ -36,6 +36,10 @@ struct UndoTarget {
     var title: String {
         "\(connection.endpoint), node \(present.description.header.owner.node) of cluster '\(cluster)'"
     }
+    /// How far back the node's log reaches.
+    var reachMilliseconds: Int64? {
+        info.integer("a2_undo_reach_seconds").flatMap { 0..<1 << 40 ~= $0 ? $0 * 1000 : nil }
+    }
     private var keepsLog: Bool { info["aof_enabled"] == "1" }
 
     /// The mistake may be milliseconds old, and not in the files yet.

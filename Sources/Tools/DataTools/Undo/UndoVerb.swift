@@ -1,4 +1,4 @@
-/// `a2 snapshot restore --until`: restores the keys of a point in time into a running node or a new data directory. All
+/// `a2 undo` and `a2 snapshot restore --until`: restores the keys of a point in time into a running node or a new data directory. All
 /// checks run before the first write.
 
 import A2Base
@@ -16,14 +16,62 @@ import A2RESPClient
 import A2Storage
 import A2ToolSupport
 
-enum UndoVerb {
+public enum UndoVerb {
+    /// `a2 undo`.
+    public static func undo(_ tool: Tool) throws -> Int32 {
+        try checkSelection(tool)
+        let keys = try KeySelection(tool)
+        let request = try tool.arguments.operands.first.map { try UndoMoment.Request($0, keys) }
+        let target = try UndoTarget(NodeAccess.onlyNode(tool.arguments), tool)
+        try target.waitForLog()
+        guard let request else { return try list(keys, target, tool) }
+        return try restore(
+            locate(request, in: nil, keys: keys, target: target, tool: tool), keys: keys, into: target, tool)
+    }
+
     static func run(until: String, _ tool: Tool) throws -> Int32 {
         try checkFlags(tool)
-        var keys = try KeySelection(tool)
+        let keys = try KeySelection(tool)
         let request = try UndoMoment.Request(until, keys)
         let target = try tool.value("into").map { try UndoTarget($0, tool) }
         try target?.waitForLog()
-        let (history, keyspaces, moment) = try locate(request, keys: keys, target: target, tool: tool)
+        let found = try locate(request, in: tool.arguments.operands.first, keys: keys, target: target, tool: tool)
+        return try restore(found, keys: keys, into: target, tool)
+    }
+
+    private static func list(_ keys: KeySelection, _ target: UndoTarget, _ tool: Tool) throws -> Int32 {
+        let now = SystemClock.wallMilliseconds
+        let history = try ClusterHistory(fetchingFrom: target.connection, sinceUnixMilliseconds: now - 3_600_000, tool)
+        let keyspaces = try history.keyspaces(keys.overlaps)
+        let flushes = try UndoMoment.flushes(atLeast: 5, in: history.archives, keyspaces, tool).prefix(5)
+        let reach = target.reachMilliseconds.map { now - $0 }
+        if tool.isJSON {
+            let times = flushes.map { JSONValue.integer($0.end.unixMilliseconds) }
+            tool.printJSON(document: ["earliest-ms": .number(reach), "flushes-ms": .list(times)])
+            return ExitStatus.success
+        }
+        if let reach { tool.print("Any write since \(TimeText.utc(reach, now: now)) can be undone with a2 undo TIME.") }
+        guard let last = flushes.first else {
+            tool.print("There was no FLUSHALL or FLUSHDB in the last hour. a2 undo flush looks further back.")
+            return ExitStatus.success
+        }
+        let rows = flushes.enumerated().map { index, flush in
+            [
+                index == 0 ? "flush" : "flush:\(index + 1)", TimeText.utc(flush.end.unixMilliseconds, now: now),
+                flush.event ?? "",
+            ]
+        }
+        tool.print(table: [["TIME", "WHEN", "WHAT"]] + rows)
+        tool.print("\nTo undo the last one, add the word flush to this command. It would do this:")
+        return try restore((history, keyspaces, last), keys: keys, into: target, tool)
+    }
+
+    private static func restore(
+        _ found: (ClusterHistory, [KeyspaceHistory], moment: UndoMoment), keys: KeySelection, into target: UndoTarget?,
+        _ tool: Tool
+    ) throws -> Int32 {
+        let (history, keyspaces, moment) = found
+        var keys = keys
         let path = history.sources.count > 1 ? "the cluster" : history.archives[0].path
         if let flushed = moment.databases {
             keys.databases.formIntersection(flushed)
@@ -47,7 +95,9 @@ enum UndoVerb {
         return try undo(past, target, tool)
     }
 
-    private static func locate(_ request: UndoMoment.Request, keys: KeySelection, target: UndoTarget?, tool: Tool)
+    private static func locate(
+        _ request: UndoMoment.Request, in path: String?, keys: KeySelection, target: UndoTarget?, tool: Tool
+    )
         throws
         -> (ClusterHistory, [KeyspaceHistory], moment: UndoMoment)
     {
@@ -55,7 +105,7 @@ enum UndoVerb {
             let keyspaces = try history.keyspaces(keys.overlaps)
             return (history, keyspaces, try UndoMoment.find(request, in: history.archives, keyspaces, tool))
         }
-        if let path = tool.arguments.operands.first {
+        if let path {
             if !SnapshotOpening.isDirectory(path), NodeAccess.isNode(path) || (try? SnapshotOpening.file(path)) != nil {
                 throw UsageError("--until reads the log, and \(path) is not a data directory; " + usage)
             }
@@ -78,12 +128,16 @@ enum UndoVerb {
 
     private static func checkFlags(_ tool: Tool) throws(UsageError) {
         guard tool.has("into") != tool.has("data-dir") else { throw UsageError(usage) }
-        if tool.arguments.values("key").count > 1 { throw UsageError("--key takes one pattern: run once for each") }
         if tool.has("keep-identity") { throw UsageError("--until and --keep-identity cannot be combined") }
         let (place, foreign) =
             tool.has("into")
             ? ("into", ["node-id"]) : ("data-dir", ["key", "db", "overwrite", "keep-existing", "limit"])
         if let flag = foreign.first(where: tool.has) { throw UsageError("--\(flag) and --\(place) cannot be combined") }
+        try checkSelection(tool)
+    }
+
+    private static func checkSelection(_ tool: Tool) throws(UsageError) {
+        if tool.arguments.values("key").count > 1 { throw UsageError("--key takes one pattern: run once for each") }
         guard tool.has("overwrite") else { return }
         if tool.has("keep-existing") { throw UsageError("--overwrite and --keep-existing cannot be combined") }
         guard tool.has("key") else {
@@ -151,8 +205,11 @@ enum UndoVerb {
         if plan.writeCount > 0, let obstacle = try target.obstacle(to: plan, isForced: tool.has("force")) {
             throw refusal(obstacle)
         }
+        if tool.isUndo, !tool.isPreview, plan.writeCount > 0 {
+            try tool.confirm("\(plan.writeCount) keys will be written.", question: "Undo?")
+        }
         try restoreRecords(of: past, target, &report)
-        if tool.has("dry-run") {
+        if tool.isPreview {
             report.say("dry run: \(plan.writeCount) keys would be written")
         } else if plan.writeCount == 0 {
             report.say("nothing to write")
@@ -182,7 +239,7 @@ enum UndoVerb {
         }
         if former.joined().isEmpty { return }
         let present = try entries(in: target.present.crdtState(SystemRecord.partition))
-        let writer = report.tool.has("dry-run") ? nil : try NodeWriter(target.connection, keepsExisting: true)
+        let writer = report.tool.isPreview ? nil : try NodeWriter(target.connection, keepsExisting: true)
         for (record, (former, present)) in zip(records, zip(former, present)) {
             let missing = former.filter { entry in !present.contains { $0.name == entry.name } }
             if missing.isEmpty { continue }
@@ -206,7 +263,7 @@ enum UndoVerb {
         } catch {
             throw ToolFailure(
                 error.status,
-                "stopped after \(writer.written) of \(plan.writeCount) keys: \(error). Run it again with the same --until time to write the rest"
+                "stopped after \(writer.written) of \(plan.writeCount) keys: \(error). Run it again with the same time to write the rest"
             )
         }
         let (confirmed, peers) = try target.confirmations()
@@ -216,4 +273,9 @@ enum UndoVerb {
                 + (writer.kept > 0 ? ", \(writer.kept) left to clients that wrote them meanwhile" : "")
                 + (peers > 0 ? "; \(confirmed) of \(peers) peers have confirmed them" : ""))
     }
+}
+
+extension Tool {
+    fileprivate var isUndo: Bool { arguments.subcommand.name == "undo" }
+    fileprivate var isPreview: Bool { has("dry-run") || isUndo && arguments.operands.isEmpty }
 }

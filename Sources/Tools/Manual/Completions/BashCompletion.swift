@@ -1,4 +1,5 @@
 /// Completion for bash: a function that looks at the subcommand, the verb and the word before.
+import A2Console
 
 enum BashCompletion {
     static func script(_ commands: [CompletedCommand]) -> String {
@@ -14,6 +15,12 @@ enum BashCompletion {
                     current=""
                 elif [[ $previous == "=" && $COMP_CWORD -gt 2 ]]; then
                     previous=${COMP_WORDS[COMP_CWORD-2]}
+                fi
+                # It also ends a word at the colon of a view.
+                if [[ ${COMP_WORDS[1]} == console && ($current == ":" || $previous == ":") ]]; then
+                    words="\(ConsoleCommand.views.map(\.name).joined(separator: " "))"
+                    mapfile -t COMPREPLY < <(compgen -W "$words" -- "${current#:}")
+                    return
                 fi
                 if [[ $COMP_CWORD -eq 1 ]]; then
                     words="\(commands.map(\.name).joined(separator: " ")) --help --version"
@@ -71,6 +78,7 @@ enum BashCompletion {
                 case .words(let words):
                     let guarding = flag.isValueOptional ? "[[ $current == -* ]] || " : ""
                     text += "\(pattern) \(guarding)words=\"\(words.joined(separator: " "))\" ;;\n"
+                case .nodes: text += "\(pattern) words=\"$(a2 completions nodes 2>/dev/null) \" ;;\n"
                 case .anything, nil: break
                 }
             }
@@ -79,6 +87,7 @@ enum BashCompletion {
         var words = command.flags.flatMap(\.spellings)
         switch command.operand {
         case .words(let operands): words = operands + words
+        case .nodes(let operands): words = ["$(a2 completions nodes 2>/dev/null)"] + operands + words
         case .file: text += "        if [[ -z $words && $current != -* ]]; then \(paths("-f")); return; fi\n"
         case .directory: text += "        if [[ -z $words && $current != -* ]]; then \(paths("-d")); return; fi\n"
         case .anything, nil: break

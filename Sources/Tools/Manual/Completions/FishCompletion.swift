@@ -50,6 +50,8 @@ enum FishCompletion {
         var text = ""
         switch command.operand {
         case .words(let words): text += "\(here) -a \(quoted(words.joined(separator: " ")))\n"
+        case .nodes(let words):
+            text += "\(here) -a \(quoted((words + ["(a2 completions nodes)"]).joined(separator: " ")))\n"
         case .file: text += "\(here) -F\n"
         case .directory: text += "\(here) -a '(__fish_complete_directories)'\n"
         case .anything, nil: break
@@ -60,6 +62,7 @@ enum FishCompletion {
             case .words(let words): text += " -x -a \(quoted(words.joined(separator: " ")))"
             case .file: text += " -r -F"
             case .directory: text += " -x -a '(__fish_complete_directories)'"
+            case .nodes: text += " -x -a '(a2 completions nodes)'"
             case .anything: text += " -x"
             case nil: break
             }

@@ -73,7 +73,8 @@ enum ZshCompletion {
         var text = margin + (command.stopsAtOperand ? "_arguments -S -A '-*'" : "_arguments -S")
         for flag in command.flags { text += " \\\n\(margin)    " + specification(flag) }
         switch command.operand {
-        case .words(let words): text += " \\\n\(margin)    '1:word:(\(words.joined(separator: " ")))'"
+        case .words(let words): text += " \\\n\(margin)    '*:word:(\(words.joined(separator: " ")))'"
+        case .nodes(let words): text += " \\\n\(margin)    '*:word:\(nodes(and: words))'"
         case .file: text += " \\\n\(margin)    '*:file:_files'"
         case .directory: text += " \\\n\(margin)    '*:directory:_files -/'"
         case .anything, nil: break
@@ -90,6 +91,7 @@ enum ZshCompletion {
             case .words(let words): tail += "(\(words.joined(separator: " ")))"
             case .file: tail += "_files"
             case .directory: tail += "_files -/"
+            case .nodes: tail += nodes(and: [])
             case .anything: break
             }
         }
@@ -97,6 +99,10 @@ enum ZshCompletion {
         guard let letter = flag.letter else { return "'" + (flag.isRepeatable ? "*" : "") + long + tail + "'" }
         let before = flag.isRepeatable ? "*" : "(-\(letter) --\(flag.name))"
         return "'\(before)'{-\(letter),\(long)}'\(tail)'"
+    }
+
+    private static func nodes(and words: [String]) -> String {
+        "{compadd -- $(a2 completions nodes) \(quoted(words.joined(separator: " ")))}"
     }
 
     /// For single quotes inside `_arguments` specifications.

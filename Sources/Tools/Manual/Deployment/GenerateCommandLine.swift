@@ -9,7 +9,7 @@ extension Subcommand {
         ],
         flags: [
             CommandFlag(
-                "out", letter: "o", value: "DIR",
+                "output", letter: "o", value: "DIR", formerly: "out",
                 "Write into this directory instead of standard output. Never overwrites a file."),
             CommandFlag("man-dir", value: "DIR", "For debian: the man directory of a2's source. Default: ./man."),
             CommandFlag("region", value: "REGION", "For kubernetes: the region of this file. Default: the first."),
@@ -27,7 +27,7 @@ extension Subcommand {
                 "describe one region of three"
             ),
             (
-                "a2 generate debian --out tree && dpkg-deb --root-owner-group -b tree .",
+                "a2 generate debian --output tree && dpkg-deb --root-owner-group -b tree .",
                 "build a package from a binary linked with --static-swift-stdlib"
             ),
         ])

@@ -59,7 +59,7 @@ public struct KubernetesSet {
             #   kubectl create secret generic a2-tls --from-file=certificates/ca.crt \\
             #       --from-file=tls.crt=certificates/a2.crt --from-file=tls.key=certificates/a2.key
             #   kubectl apply -f a2.yaml
-            #   kubectl exec a2-\(Self.ordinals(ofRegion: place)[0]) -- a2 cluster status --wait 5m
+            #   kubectl exec a2-\(Self.ordinals(ofRegion: place)[0]) -- a2 status --wait 5m
             # To change the number of nodes, run this first. Then change replicas and size below, and apply the file again:
             #   kubectl exec a2-\(Self.ordinals(ofRegion: place)[0]) -- sh /etc/a2/resize NUMBER
             # The chart of `a2 generate helm` does that by itself, and has more settings. See: a2 help kubernetes

@@ -45,6 +45,11 @@ public enum MonitoringFiles {
         ("Stability lag", "s", "a2_stability_lag_seconds@", "{{instance}}"),
         ("Commands", "ops", "sum by (cmd) (rate(redis_commands_total@[2m]))", "{{cmd}}"),
         (
+            "Wait of clients, 99th percentile", "s",
+            "histogram_quantile(0.99, rate(a2_client_wait_seconds_bucket@[2m]))",
+            "{{instance}}"
+        ),
+        (
             "Command latency, 99th percentile", "s",
             "histogram_quantile(0.99, sum by (cmd, le) (rate(a2_command_duration_seconds_bucket@[2m])))",
             "{{cmd}}"

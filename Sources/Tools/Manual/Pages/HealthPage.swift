@@ -6,13 +6,13 @@ import A2NodeState
 enum HealthPage {
     private static let description = [
         "Each node checks itself once a second and whenever it is asked, and sends the result to its peers. "
-            + "A2.HEALTH returns the findings of a node and of the peers that it hears. a2 top, :health, a2 cluster "
-            + "status, a2 inspect doctor, a2 report, the status page and the metric a2_health_finding all show these "
+            + "A2.HEALTH returns the findings of a node and of the peers that it hears. a2 status, a2 top,"
+            + " a2 inspect doctor, a2 report, the status page and the metric a2_health_finding all show these "
             + "findings. The tools ask every member, so they also see both sides of a network partition.",
         "A critical finding means that clients get errors or wrong answers. A warning means that they are served "
             + "late or with less redundancy, or that this is about to end. With either, the cluster is not healthy. "
             + "A notice is advice, and changes no exit status.",
-        "The reply has the fields healthy, findings and nodes. findings lists each problem once, the worst first. "
+        "The reply has the fields healthy, findings and nodes. findings lists each problem once, a cause above its consequences. "
             + "nodes has the name, region, own findings and load figures of each node, beginning with the one that "
             + "was asked. A finding has a code, a severity, the nodes that report it, a subject such as a peer or a "
             + "keyspace, since-ms as a Unix time, its evidence, and the next step. shared is 1 if several nodes can "
@@ -36,15 +36,19 @@ enum HealthPage {
         }
         text += ".Sh FINDINGS\n.Bl -tag -width Ds\n"
         for rule in FindingRule.all.sorted(by: { $0.code.description < $1.code.description }) {
-            let timing =
-                switch rule.timing {
-                case .immediate: ""
-                case .after(let seconds): " It is reported after \(seconds) s."
-                case .lingering(let seconds): " It remains for \(seconds) s."
-                }
             text += ".It Li \(rule.code.description.mdocEscaped) Pq \(rule.severity.rawValue)\n"
-            text += Mdoc.text("\(rule.meaning)\(timing) Next: \(rule.nextStep).") + "\n"
+            text += Mdoc.text("\(rule.explanation) Next: \(rule.nextStep).") + "\n"
         }
-        return text + ".El\n" + Mdoc.seeAlso(["a2-cluster(1)", "a2-report(1)", "a2-top(1)", "a2-guide-monitoring(7)"])
+        return text + ".El\n" + Mdoc.seeAlso(["a2-status(1)", "a2-report(1)", "a2-top(1)", "a2-guide-monitoring(7)"])
+    }
+}
+
+extension FindingRule {
+    var explanation: String {
+        switch timing {
+        case .immediate: meaning
+        case .after(let seconds): meaning + " It is reported after \(seconds) s."
+        case .lingering(let seconds): meaning + " It remains for \(seconds) s."
+        }
     }
 }

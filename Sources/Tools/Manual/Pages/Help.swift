@@ -1,5 +1,7 @@
 /// Help, rendered from the tables.
+import A2AdminCommands
 import A2Console
+import A2Health
 import A2Options
 
 public enum Help {
@@ -20,9 +22,7 @@ public enum Help {
             \(columns([
                 ("a2 demo", "try three regions on this machine"),
                 ("a2 serve --ephemeral", "serve 127.0.0.1:6379, data in memory only"),
-                Subcommand.console.isHidden
-                    ? ("redis-cli SET greeting hello", "connect with any Redis client")
-                    : ("a2 console SET greeting hello", "send a command; any Redis client works too"),
+                ("a2 console SET greeting hello", "send a command; any Redis client works too"),
                 ("a2 help serve", "list all options of serve"),
                 ("a2 help bench run", "show help for one verb of a subcommand"),
             ]))
@@ -67,10 +67,11 @@ public enum Help {
         if words.count == 1, let guide = Guide.named(name) { return guide.help }
         guard let subcommand = Subcommand.named(name) else {
             if name == "guides" { return guides + "\n" }
+            if let rule = FindingRule.all.first(where: { $0.code.description == name }) { return text(for: rule) }
             if (ManualPages.handwritten + ManualPages.generated).contains("a2-\(name).7") {
                 return "This topic is a manual page: man a2-\(name)\n"
             }
-            let hint = ParsedArguments.didYouMean(name, Subcommand.visible.map(\.name) + Guide.all.map(\.name))
+            let hint = ParsedArguments.didYouMean(name, topics)
             throw UsageError("unknown subcommand '\(name)'" + hint + "\nTry 'a2 help'.")
         }
         guard words.count > 1 else { return text(for: subcommand) }
@@ -80,6 +81,18 @@ public enum Help {
             throw UsageError("unknown verb '\(words[1])' of a2 \(name)" + hint + "\nTry 'a2 help \(name)'.")
         }
         return text(for: verb)
+    }
+
+    static var topics: [String] {
+        Subcommand.visible.map(\.name) + Guide.all.map(\.name) + FindingRule.all.map(\.code.description)
+    }
+
+    private static func text(for rule: FindingRule) -> String {
+        let paragraphs = [
+            "\(rule.code) (\(rule.severity.rawValue))", rule.explanation, "Next: " + rule.nextStep,
+            "a2 status shows where it applies, with the command for that case. man a2-health lists all findings.",
+        ]
+        return paragraphs.map { wrapped($0, width: 80) + "\n" }.joined(separator: "\n")
     }
 
     static func usage(_ subcommand: Subcommand) -> String {

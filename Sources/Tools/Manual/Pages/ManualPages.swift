@@ -16,7 +16,8 @@ public enum ManualPages {
         + ["a2-serve.8", "a2.toml.5", "a2-commands.7", "a2-health.7", "a2-switching.7"] + Guide.all.map(\.pageName)
 
     private static let tools = [
-        Subcommand.demo, .console, .top, .bench, .backup, .snapshot, .inspect, .report, .cluster, .certificates,
+        Subcommand.demo, .status, .console, .top, .undo, .bench, .backup, .snapshot, .migrate, .inspect, .report,
+        .cluster, .certificates,
         .generate,
     ]
 

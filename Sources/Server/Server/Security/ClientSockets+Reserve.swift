@@ -1,0 +1,95 @@
+/// The few connections beyond maxclients, which let an administrator find the leak or raise the limit.
+///
+/// A connection cannot be told from another before it has logged in, so any client is admitted on trial. Only the
+/// commands of operators, and those that set a connection up, run there.
+/// Any other gets the error that the client would have got when it connected.
+import A2Base
+import A2Commands
+import A2NodeState
+import A2RESP
+import Synchronization
+
+enum ReservedPlace {
+    case onTrial
+    /// An administrator has sent a command.
+    case held
+
+    static let countMax = 8
+    static let error: StaticString = "ERR max number of clients reached"
+    static let reason: StaticString = "maxclients is reached: raise it, or set timeout to close idle clients"
+    fileprivate static let trialMilliseconds: Int64 = 2000
+    fileprivate static let idleMillisecondsMax: Int64 = 60_000
+}
+
+extension ClientSockets {
+    private var isFull: Bool { shared.clientCount.load(ordering: .relaxed) > limits.clientsMax }
+
+    /// False if the client has been refused. The command still has to pass the ACL.
+    @inline(__always)
+    func admits(
+        _ command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
+    ) -> Bool {
+        connection.pointee.reservedPlace == nil || admitsInReserve(command, arguments, connection)
+    }
+
+    private func admitsInReserve(
+        _ command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
+    ) -> Bool {
+        guard isFull else {
+            connection.pointee.reservedPlace = nil
+            return true
+        }
+        let session = connection.session
+        if let command, command.pointee.setsUpConnection { return true }
+        guard let command, session.pointee.isAuthenticated, !command.pointee.flags.contains(.ofApplications) else {
+            refuse(connection)
+            return false
+        }
+        let isPermitted =
+            session.pointee.user.access.map {
+                command.pointee.flags.contains(.admin) && command.pointee.accepts(argumentCount: arguments.count)
+                    && $0.denial(command, arguments) == nil
+            } ?? true
+        if isPermitted { connection.pointee.reservedPlace = .held }
+        return true
+    }
+
+    /// Frees the places of clients that have not proved to be administrators in time, or are idle.
+    func reviewReservedPlaces() {
+        for client in exchange(&reservedClients, with: []) {
+            guard let connection = connections[client], let place = connection.pointee.reservedPlace else { continue }
+            let deadline =
+                switch place {
+                case .onTrial: connection.pointee.createdMilliseconds + ReservedPlace.trialMilliseconds
+                case .held: connection.pointee.lastActiveMilliseconds + ReservedPlace.idleMillisecondsMax
+                }
+            if !isFull {
+                connection.pointee.reservedPlace = nil
+            } else if steadyMilliseconds < deadline || place == .held && connection.pointee.isSuspended {
+                reservedClients.append(client)
+            } else if connection.pointee.handshake != nil || connection.pointee.closesAfterReply {
+                scheduler.closeLater(connection)
+            } else {
+                refuse(connection)
+                // The client may never read the error.
+                reservedClients.append(client)
+            }
+        }
+    }
+
+    private func refuse(_ connection: UnsafeMutablePointer<ClientConnection>) {
+        LoopCounters.bump(counters.connectionsRejected, 1)
+        connection.reply.pointee.error(ReservedPlace.error)
+        warnings.noteRefused(ReservedPlace.reason, address: connection.pointee.address, clientsMax: limits.clientsMax)
+        scheduler.closeAfterReply(connection)
+    }
+}
+
+extension CommandSpec {
+    /// Such as HELLO, SELECT and CLIENT SETNAME, which tools send before their first question.
+    fileprivate var setsUpConnection: Bool {
+        flags.contains(.noAuth)
+            || !flags.isDisjoint(with: [.stateful, .noScript]) && !flags.contains(.admin)
+                && ByteView(group) == ByteView("connection")
+    }
+}

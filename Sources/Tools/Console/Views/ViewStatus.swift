@@ -1,0 +1,119 @@
+/// `:status` and `a2 status`: a line for each node, and each finding with its next step.
+import A2Base
+import A2Health
+import A2OS
+import A2RESPClient
+
+struct ViewStatus: ClusterView {
+    let reading: ClusterReading
+    /// The flags with which the console was connected, for the commands that it suggests.
+    var connectionFlags = ""
+    /// The status is the gate of a rolling restart, which the faults of an application must not close.
+    var isGate = false
+
+    /// These take the flags of a connection.
+    private static let connectingCommands = [
+        "console", "undo", "report", "snapshot save", "cluster config", "cluster remove", "cluster rotate",
+    ]
+
+    var asked: [NodeReading] { reading.nodes }
+
+    var isNegative: Bool {
+        !reading.isFullyReported || !reading.cuts.isEmpty
+            || reading.health.findings.contains { $0.isProblem && !(isGate && $0.code.isOfApplication) }
+    }
+
+    private var findings: [Finding] {
+        reading.health.findings.map { finding in
+            var finding = finding
+            for name in Self.connectingCommands where finding.remedy.command?.hasPrefix("a2 " + name) == true {
+                finding.nextStep.replace(": a2 " + name, with: ": a2 " + name + connectionFlags, maxReplacements: 1)
+            }
+            return finding
+        }
+    }
+
+    func lines(_ style: ViewStyle) -> [ViewLine] {
+        func number(_ title: String, rank: Int) -> ViewColumn { ViewColumn(title: title, isRight: true, rank: rank) }
+        var table = ViewTable([
+            ViewColumn(title: "NAME"), number("ID", rank: 5), ViewColumn(title: "REGION", rank: 6),
+            ViewColumn(title: "ADDRESS", rank: 1), ViewColumn(title: "STATE", isWhole: true),
+            ViewColumn(title: "PEERS", rank: 2), number("LAG", rank: 3), number("KEYS", rank: 4),
+            number("CLIENTS", rank: 8), number("PARTITIONS", rank: 7), ViewColumn(title: "ZONE", rank: 9),
+            number("MEMORY", rank: 10), ViewColumn(title: "VERSION", rank: 11),
+        ])
+        table.hidesEmptyColumns = true
+        table.rows = reading.nodes.map(row)
+        let name = reading.nodes.first(where: \.isAnswering).map { "Cluster '\($0.cluster)'" } ?? "The server"
+        let verdict = reading.isHealthy ? [ViewLine(name + " is healthy.", .good)] : []
+        // A link that has just broken has no finding yet.
+        let cuts = findings.contains(where: \.code.isAboutLinks) ? [] : reading.cuts.map { $0.line(reading) }
+        let remarks =
+            cuts + reading.nodes.filter(\.condition.isSilent).compactMap(\.remark) + reading.relayRemarks
+            + reading.unaddressedRemarks
+        let hint = findings.first.map { [ViewLine("a2 help \($0.code) explains the first finding.", .dim)] } ?? []
+        return table.lines(style) + [.empty] + verdict.wrapped(style) + findings.flatMap { lines(of: $0, style) }
+            + (remarks + hint).wrapped(style)
+    }
+
+    private func lines(of finding: Finding, _ style: ViewStyle) -> [ViewLine] {
+        let summary = finding.summary(nowUnixMilliseconds: SystemClock.wallMilliseconds)
+        let (advice, command) = finding.remedy
+        var indented = style
+        indented.width -= 2
+        var lines = [ViewLine("\(finding.severity.rawValue): \(summary)", finding.tone)].wrapped(style)
+        lines += [ViewLine("Next: " + advice + (command == nil ? "" : ":"))].wrapped(indented).map {
+            ViewLine([ViewCell("  ")] + $0.cells)
+        }
+        guard let command else { return lines }
+        var line = ViewLine("    " + command, .strong)
+        line.isCommand = true
+        return lines + [line]
+    }
+
+    /// The address that its peers know is more useful than the loopback address of the node that was asked.
+    private func address(of node: NodeReading) -> String {
+        reading.nodes.lazy.flatMap(\.peers).first { $0.id == node.id && !$0.clientAddress.isEmpty }?.clientAddress
+            ?? node.address
+    }
+
+    private func row(_ node: NodeReading) -> [ViewCell] {
+        let head = [node.id.map { "\($0)" } ?? "", node.region, address(of: node)]
+        let cells = [ViewCell(node.label, .strong)] + head.map { ViewCell($0) } + [node.stateCell]
+        guard !node.condition.isSilent else { return cells }
+        let peers = node.peers.filter(\.isPresent)
+        let figures = [
+            peers.isEmpty ? "" : "\(peers.count(where: \.isUp)) of \(peers.count)",
+            peers.compactMap(\.lagMilliseconds).max().map { ViewNumber.duration(milliseconds: max($0, 0)) } ?? "",
+            ViewNumber.count(node.keys), ViewNumber.count(node.clients),
+            node.isSpread ? "\(node.partitions.count)" : "",
+            node.information["a2_zone"] ?? "", ViewNumber.bytes(node.usedBytes), node.version,
+        ]
+        return cells + figures.map { ViewCell($0) }
+    }
+
+    var json: JSONValue {
+        let first = reading.nodes.first(where: \.isAnswering)
+        return .view(
+            "status",
+            [
+                "cluster": .text(first?.cluster), "cluster_id": .text(first?.clusterID),
+                "healthy": .boolean(reading.isHealthy), "nodes": .list(reading.nodes.map(document)),
+                "findings": .list(findings.map(\.json)),
+            ])
+    }
+
+    private func document(_ node: NodeReading) -> JSONValue {
+        let isKnown = !node.condition.isSilent
+        func number(_ value: Int64) -> JSONValue { isKnown ? .integer(value) : .null }
+        return .node(
+            node,
+            [
+                "version": .text(isKnown ? node.version : nil), "region": .text(node.region),
+                "linked_peers": .list(node.peers.filter(\.isUp).map { .text($0.name) }),
+                "lag_ms": .number(node.peers.compactMap(\.lagMilliseconds).max()), "keys": number(node.keys),
+                "partitions": number(Int64(node.partitions.count)), "clients": number(node.clients),
+                "used_bytes": number(node.usedBytes), "uptime_seconds": number(node.uptimeSeconds),
+            ])
+    }
+}
