@@ -1,6 +1,6 @@
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {name: {{ $name }}, labels: { {{- $labels -}} }}
+metadata: {name: {{ $name }}, labels: {{ $labels }}}
 spec:
   serviceName: {{ $name }}-peers
   replicas: {{ toJson .Values.size }}
@@ -10,8 +10,8 @@ spec:
   selector: {matchLabels: {app: {{ $name }}}}
   template:
     metadata:
-      labels: { {{- $labels -}} }
-      annotations: {{ toJson $annotations }}
+      labels: {{ $labels }}
+      annotations: {{ $annotations }}
     spec:
       # Service links for a service named a2 would set A2_PORT.
       enableServiceLinks: false
@@ -164,7 +164,7 @@ data:
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: {{ $name }}, labels: { {{- $labels -}} }}
+metadata: {name: {{ $name }}, labels: {{ $labels }}}
 spec:
   selector: {app: {{ $name }}}
   # A client reads its own writes while its connections go to one node.
@@ -221,7 +221,7 @@ spec:
 ---
 apiVersion: v1
 kind: ServiceAccount
-metadata: {name: {{ $name }}, labels: { {{- $labels -}} }, annotations: {{ toJson .Values.serviceAccountAnnotations }}}
+metadata: {name: {{ $name }}, labels: {{ $labels }}, annotations: {{ toJson .Values.serviceAccountAnnotations }}}
 {{- if .Values.zones }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -20,11 +20,12 @@
 {{- fail "storage.size must be at least four times storage.tierSize; see a2 help tier" }}
 {{- end }}
 {{- $name := .Release.Name }}
-{{- $labels := printf "app: %s, app.kubernetes.io/name: a2, app.kubernetes.io/instance: %s" $name $name }}
+{{- $labels := printf "{app: %s, app.kubernetes.io/name: a2, app.kubernetes.io/instance: %s}" $name $name }}
 {{- $annotations := deepCopy .Values.podAnnotations }}
 {{- if .Values.monitoring.annotations }}
 {{- $annotations = merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9121") }}
 {{- end }}
+{{- $annotations = toJson $annotations }}
 {{- $podDomain := .Values.domain | default (printf "%s-peers.%s.svc" .Release.Name .Release.Namespace) }}
 {{- $ids := untilStep (int .Values.firstNodeID) (int (add .Values.firstNodeID .Values.size)) 1 }}
 {{- /* Three pods at most, so that a change of size restarts none. */}}

@@ -16,6 +16,8 @@ struct KubernetesManifest {
         let podDomain = domain ?? "a2-peers.$(NAMESPACE).svc"
         expressions = [
             "$name": "a2", "$podDomain": podDomain, "$scheme": "rediss", "$zoneRule": "ScheduleAnyway",
+            "$labels": "{app: a2, app.kubernetes.io/name: a2, app.kubernetes.io/instance: a2}",
+            "$annotations": #"{"prometheus.io/port":"9121","prometheus.io/scrape":"true"}"#,
             "$peers": peerIDs.map { "a2-\($0).\(podDomain):16379" }.joined(separator: " "),
             "toJson .Values.firstNodeID": "\(ids[0])", "toJson .Values.region": "\"\(region)\"",
         ]
