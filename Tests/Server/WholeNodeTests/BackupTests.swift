@@ -161,7 +161,7 @@ extension SimulatedCluster {
             cluster.ask(cluster[3], "FLUSHALL")
             cluster.awaitBackup()
             let report = cluster.expectRestore("--until \(time)", "GET k", gives: "before")
-            cluster.expect(report["uncertainty-ms"]?.int64 ?? 0 > 4900, "the restore reports \(report.text)")
+            cluster.expect((report["uncertainty-ms"]?.int64 ?? 0) > 4900, "the restore reports \(report.text)")
         }
     }
 

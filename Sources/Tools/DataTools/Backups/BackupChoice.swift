@@ -76,7 +76,7 @@ struct BackupChoice {
         catalog = try tool.backupCatalog()
         clusterID = try catalog.onlyClusterID() ?? ""
         let timeline = catalog.timeline(of: clusterID)
-        if let fork = timeline.forks.first(where: { $0.later.fromUnixMilliseconds < until ?? .max }) {
+        if let fork = timeline.forks.first(where: { $0.later.fromUnixMilliseconds < (until ?? .max) }) {
             throw ToolFailure.refused(fork.advice)
         }
         let found = until == nil ? timeline.latest : until.flatMap(timeline.point)

@@ -60,7 +60,10 @@ struct BackupSnapshot: SnapshotSource {
 
     /// Strong keys keep their stamps, because a version must never fall.
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
-        strongKeys.added(to: try renewed.state(partition), of: partition)
+        let state =
+            try past.holds(partition)
+            ? renewed.state(partition, of: past.node(holding: partition)) : renewed.state(partition)
+        return strongKeys.added(to: state, of: partition)
     }
 
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter {

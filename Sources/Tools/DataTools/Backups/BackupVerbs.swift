@@ -43,7 +43,8 @@ public enum BackupVerbs {
         }
         let isIntact = choice.catalog.damage.isEmpty
         report(
-            isIntact ? "The backup is intact" : "The store is damaged, but can restore", keyCount, choice.point, tool)
+            isIntact ? "The backup is intact" : "The store is damaged, but can restore", keyCount: keyCount,
+            choice.point, tool)
         return isIntact ? ExitStatus.success : ExitStatus.corruptData
     }
 
@@ -59,7 +60,7 @@ public enum BackupVerbs {
         let keyCount = try count(snapshot, savingTo: path)
         try target?.fill(from: BinarySnapshot(path), keyspaces: snapshot.keyspaces)
         withExtendedLifetime(snapshot) {}
-        report(target == nil ? "Wrote \(path)" : "Restored", keyCount, choice.point, tool)
+        report(target == nil ? "Wrote \(path)" : "Restored", keyCount: keyCount, choice.point, tool)
         return ExitStatus.success
     }
 
@@ -69,7 +70,7 @@ public enum BackupVerbs {
         return counter.keyCount
     }
 
-    private static func report(_ result: String, _ keyCount: Int, _ point: RestorePoint, _ tool: Tool) {
+    private static func report(_ result: String, keyCount: Int, _ point: RestorePoint, _ tool: Tool) {
         let time = point.unixMilliseconds
         let uncertainty = point.uncertaintyMilliseconds
         for lack in point.lacks { tool.warn(lack.text) }

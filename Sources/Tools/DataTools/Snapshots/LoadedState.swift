@@ -40,6 +40,9 @@ class PartitionReader {
         }
     }
 
+    /// Nil if no reader sees a value under that name.
+    final func shownType(at place: CellPlace) -> ValueType? { visit.key(place.key, database: place.database).type }
+
     fileprivate func join(_ state: ByteView) -> StateJoinOutcome {
         visit.partition.pointee.joinState(state, &context.pointee)
     }
@@ -77,9 +80,6 @@ final class LoadedState: PartitionReader {
         bytes.append(slices)
         return bytes.array
     }
-
-    /// Nil if no reader sees a value under that name.
-    func shownType(at place: CellPlace) -> ValueType? { visit.key(place.key, database: place.database).type }
 
     /// Also counts what an export of the visible values leaves out.
     convenience init(_ state: ByteView, partition: Int, at now: Int64, _ losses: inout Losses) throws(ToolFailure) {

@@ -65,13 +65,24 @@ struct RenewedSnapshot: SnapshotSource {
             digest: digest.sum, end: 0, versions: SnapshotOrigin(replica: replica, countsOthers: false).encoded)
     }
 
+    /// For a source that has the partition in memory, which saves loading its state again.
+    func state(_ partition: Int, of node: ScratchNode) throws(ToolFailure) -> [UInt8] {
+        defer { extendLifetime(node) }
+        return try node.state(partition).withView { (view) throws(ToolFailure) in
+            try renew(view, partition, PartitionReader(node.partitions[partition], at: now))
+        }
+    }
+
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
         let state = try source.state(partition)
         return try state.withView { (view) throws(ToolFailure) in try renew(view, partition) }
     }
 
-    private func renew(_ state: ByteView, _ partition: Int) throws(ToolFailure) -> [UInt8] {
-        let loaded = try LoadedState(state, partition: partition, at: now)
+    private func renew(_ state: ByteView, _ partition: Int, _ reader: PartitionReader? = nil) throws(ToolFailure)
+        -> [UInt8]
+    {
+        let loaded = if let reader { reader } else { try LoadedState(state, partition: partition, at: now) }
+        defer { extendLifetime(loaded) }
         let omitted = SystemRecord.allCases.filter { !$0.row.exports.contains(.directory) || $0 == .keyspaces }.map(
             \.row.key)
         var quotas: [WaitedKey] = []

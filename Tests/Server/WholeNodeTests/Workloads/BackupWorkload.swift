@@ -146,7 +146,7 @@ final class BackupWorkload: ClientWorkload {
             guard let acknowledged = write.acknowledgedMilliseconds, acknowledged < time - slack else { return false }
             var service = cluster.layout.crdtService
             if case .number(let own, let prefix) = write.kind {
-                if dropMilliseconds[prefix] ?? .max < time + slack { return false }
+                if (dropMilliseconds[prefix] ?? .max) < time + slack { return false }
                 service = own
             }
             let mayLack = lacking.contains { service != .local || $0 == write.node }
@@ -213,7 +213,9 @@ extension SimulatedCluster {
         wait {
             pass(milliseconds: 1000)
             let output = backup("list \(SimStore.path) --json", on: node).output
-            let isOffered = document(in: output)["restorable"]?.listItems.contains { $0["until-ms"]?.int64 ?? 0 > now }
+            let isOffered = document(in: output)["restorable"]?.listItems.contains {
+                ($0["until-ms"]?.int64 ?? 0) > now
+            }
             return isOffered == true ? nil : "the backups do not reach the present: \(output)"
         }
     }
