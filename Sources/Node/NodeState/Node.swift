@@ -81,6 +81,11 @@ public final class Node: Sendable {
     public var startupObstacle: String? {
         if isLoading { return waitingText ?? CommandError.loading.text.text }
         if let gate = self[gate: .recovery] ?? self[gate: .starting] { return gate.text }
+        if cluster.keyspaces.contents.catalog.entries.contains(where: { $0.isOpen && $0.isRestored }),
+            memberNodes == [id]
+        {
+            return "LOADING This node is recovering the strong keyspaces of its snapshot; see A2.KEYSPACE LIST"
+        }
         let report = cluster.withLock { $0 }
         if cluster.holdings.isSpread, !report.hasServedPlan, !report.isDraining {
             return "LOADING This node is taking its partitions; see A2.PLACEMENT"

@@ -21,9 +21,9 @@ public struct PersistenceReport: Sendable {
     public var diskIsSlow = false
     /// The damage that the scrubber has found, until a new snapshot has replaced it.
     public var damage: String?
-    /// The space of the file system that holds the log; nil until it was measured.
     /// The data directory "is gone" or "is not writable".
     public var directoryFault: String?
+    /// The space of the file system that holds the log; nil until it was measured.
     public var diskSpace: DiskSpace?
 
     public var isSaving = false

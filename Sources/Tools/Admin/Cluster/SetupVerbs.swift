@@ -96,21 +96,6 @@ enum SetupVerbs {
         setup.set(.cluster, .text(clusterName))
     }
 
-    /// The node becomes the first voter of each restored keyspace, which takes a moment.
-    private static func awaitKeyspaces(_ setup: NodeSetup) throws {
-        let connection = try NodeAccess.connect(setup.localEndpoint(), tool: "cluster")
-        let deadline = SystemClock.monotonicMilliseconds + 300_000
-        while let waiting = try connection.ask("A2.KEYSPACE", "LIST").elements?.first(where: {
-            $0["owner"]?.integer == nil
-        }) {
-            guard SystemClock.monotonicMilliseconds < deadline else {
-                throw ToolFailure.refused(
-                    "the node runs, but its strong keyspace \(waiting["name"]?.text ?? "") does not serve: see its log")
-            }
-            MachineFacts.pause(milliseconds: 50)
-        }
-    }
-
     // MARK: Starting
 
     private static func finish(_ setup: NodeSetup, _ tool: Tool, next: String) throws -> Int32 {
@@ -118,7 +103,6 @@ enum SetupVerbs {
         if process != nil, tool.verb == "init" {
             let mark = FoundingMark.path(besideConfiguration: setup.configurationPath)
             try Files.replace(mark, with: Array(FoundingMark.text.utf8))
-            if tool.has("from") { try awaitKeyspaces(setup) }
         }
         let settings = setup.settings
         let address = Endpoint(
