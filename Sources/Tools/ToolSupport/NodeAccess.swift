@@ -70,7 +70,9 @@ public enum NodeAccess {
         if arguments.has("host") || arguments.has("port") {
             guard given.isEmpty else { throw arguments.usage("give a node with --node or with -h and -p, not both") }
             let port = try arguments.integer("port", in: 1...65535).map { UInt16($0) }
-            return [try NamedNodes.load().endpoint(host: arguments.value("host"), port: port).label]
+            // An address needs no configuration, which may be missing or belong to another user.
+            let saved = (try? NamedNodes.load()) ?? NamedNodes()
+            return [try saved.endpoint(host: arguments.value("host"), port: port).label]
         }
         if !given.isEmpty { return given }
         let hasDefault = try NamedNodes.load().find(NamedNodes.defaultName) != nil
