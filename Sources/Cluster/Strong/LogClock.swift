@@ -51,6 +51,8 @@ struct LogClock {
     private static let steeringDivisor: Int64 = 20
     /// A single clock that has been ahead for this long is believed, as after a suspension of its machine.
     private static let distrustMilliseconds: Int64 = 600_000
+    /// A majority is believed after this long, when every clock has been read again. One may just have been corrected.
+    private static let confirmationMilliseconds: Int64 = 3000
 
     /// `timeMilliseconds` is known to have been reached. The wall clocks add the time in which no voter ran.
     init(after timeMilliseconds: Int64, offsetMilliseconds: Int64, _ now: Moment, _ peers: PeerClocks?) {
@@ -83,9 +85,8 @@ struct LogClock {
             timeMilliseconds += (-min(allowed, elapsed)...allowed).nearest(to: error)
             steeredMilliseconds = steady
         }
-        if offsetMilliseconds < 0,
-            !peers.isEmpty && isAgreed || steady - steppedMilliseconds > Self.distrustMilliseconds
-        {
+        let waitMilliseconds = !peers.isEmpty && isAgreed ? Self.confirmationMilliseconds : Self.distrustMilliseconds
+        if offsetMilliseconds < 0, steady - steppedMilliseconds > waitMilliseconds {
             timeMilliseconds -= exchange(&offsetMilliseconds, with: 0)
         }
     }

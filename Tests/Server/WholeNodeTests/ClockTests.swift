@@ -106,4 +106,19 @@ import Testing
             }
         }
     }
+
+    @Test("A voter's clock that has just been corrected does not confirm the jump of the owner's") func staleReading() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            for line in ["A2.KEYSPACE OWNER s 1", "SET s:lock me EX 3600"] { cluster.ask(cluster[1], line) }
+            cluster[2].machine.wallOffsetMilliseconds += Self.dayMilliseconds
+            cluster.pass(milliseconds: 4000)
+            cluster[2].machine.wallOffsetMilliseconds -= Self.dayMilliseconds
+            cluster[1].machine.wallOffsetMilliseconds += Self.dayMilliseconds
+            for _ in 0..<50 {
+                cluster.expect(cluster.ask(cluster[3], "GET s:lock").text == "me", "the lock has ended")
+                cluster.pass(milliseconds: 100)
+            }
+        }
+    }
 }
