@@ -313,6 +313,8 @@ final class SimulatedCluster {
             wait(milliseconds: 120_000) {
                 let info = info(node)
                 guard node.isMember else { return nil }
+                // The operator does what that warning asks for.
+                if node.hasLogged("can evict nothing") { client(node.id).call("CONFIG SET maxmemory 6mb") }
                 var wanted = [
                     ("a2_peers_up", members.count - 1), ("a2_plan_pending", 0),
                     (lostCount > 0 ? "a2_partitions_short" : "a2_moves", 0), ("a2_catching_up", 0),
