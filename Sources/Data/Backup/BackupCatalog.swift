@@ -152,7 +152,7 @@ public struct BackupCatalog {
 
     // MARK: Deleting
 
-    /// What the retention of `node` may delete: its own backups, and those of nodes that have sent nothing since `time`.
+    /// The expired backups that `node` may delete: its own, and those of nodes that have sent nothing since `time`.
     /// Without a node, those of all.
     public func expired(of clusterID: String, beforeUnixMilliseconds time: Int64, by node: UInt8?) -> [String] {
         let own = backups.filter { $0.clusterID == clusterID }

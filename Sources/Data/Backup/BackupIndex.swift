@@ -9,7 +9,7 @@
 /// All times are those of `BackupClock`.
 import A2Base
 
-/// What a node held and knew during a period.
+/// A node's partitions, keyspaces, members and clock offset during a period.
 public struct BackupScope: Equatable, Sendable {
     public var partitions = PartitionSet()
     /// Those of `partitions` that it may have held for only a part of the period.

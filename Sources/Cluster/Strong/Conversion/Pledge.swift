@@ -1,7 +1,7 @@
 /// A member's part in one step of a switch-over, for ADOPT, RELEASE, the switch from Redis and the way back alike.
 ///
 /// A member first has its clients where the step wants them, and the writes of the step's barrier. Then it reads its
-/// versions and syncs. It reports them after the sync, so that no crash takes back what another node relies on.
+/// versions and syncs. It reports them after the sync, so that a crash cannot lose the reported writes.
 import A2Base
 import A2PeerWire
 

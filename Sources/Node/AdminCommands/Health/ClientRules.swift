@@ -258,7 +258,7 @@ private func highLatency(_ facts: HealthFacts) -> [Observation] {
 extension HealthFacts {
     fileprivate var busiestHost: String { readings.clientHosts.first.map { ", \($1) from \($0.text)" } ?? "" }
 
-    /// What the clients wait for, and what to do about it.
+    /// The cause of the clients' wait, and the next step.
     fileprivate func explanation(of cause: WaitCause) -> (awaited: String, nextStep: String) {
         switch cause {
         case .pause:

@@ -1,4 +1,4 @@
-/// What the backup thread does besides sending: it reviews the store for the rules of health, deletes the backups that
+/// The maintenance of the backup store. It reviews the store for the rules of health, deletes the backups that
 /// have expired, and reads this node's own back to check them. All times are monotonic, unless their name says Unix.
 import A2Backup
 import A2Base

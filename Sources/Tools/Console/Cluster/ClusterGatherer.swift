@@ -194,7 +194,7 @@ final class ClusterGatherer {
         let member = members[place]
         let gateway = members.first { $0.canRelay(to: member.reading.id) }
         guard case .silent(let failure) = member.reading.condition else {
-            // A reserved place serves only administrative commands, and somebody may need it.
+            // A reserved place serves only administrative commands, and an operator may need it.
             guard !member.isNamed, !member.isRelayed, member.reading.isAnswering, member.reading.isFull, let gateway,
                 refresh.rerouted.insert(place).inserted
             else { return false }
