@@ -253,20 +253,21 @@ def slow_strong_writes():
 
 
 def crowded_node():
-    """Beyond maxclients, only the commands of an administrator run."""
+    """Beyond maxclients, only the commands of an administrator run. Clients from before a lower limit leave it room."""
     first, second = start(flags="--maxclients 40")
     second.call("ACL SETUSER app on >pass ~* +@all -@admin")
     leaked = [Client(second.port) for _ in range(36)]
     assert all(client("CLIENT SETNAME leaky") == b"OK" for client in leaked)
     seconds = expect(first, "connections-low")
-    assert second.call("CONFIG SET maxclients 30") == b"OK"
+    assert second.call("CONFIG SET maxclients 10") == b"OK"
     expect(first, "connections-refused")
     assert "leaky" in paste(first, "connections-refused")
     for lines in ["SET k v"], ["INFO", "GET k"], ["INFO", "MULTI"], ["AUTH app pass", "CONFIG SET maxclients 99", None]:
         client = Client(second.port)
         replies = [client(line) if line else client.read() for line in lines]
-        assert replies[-1] == "closed" and info(second)["maxclients"] == "30", (lines, replies)
-    assert a2(f"console -p {first.port} @node-2 CONFIG SET maxclients 100").returncode == 0
+        assert replies[-1] == "closed" and info(second)["maxclients"] == "10", (lines, replies)
+    ended = a2(f"console -p {first.port} @node-2 CONFIG SET maxclients 100")
+    assert ended.returncode == 0, ended
     ends(first, "connections-refused")
     return seconds
 

@@ -103,6 +103,7 @@ struct Acceptor {
             }
             let isBeyondLimit = shared.clientCount.add(1, ordering: .relaxed).newValue > limits.clientsMax
             let isInReserve = isBeyondLimit && hasReserve(descriptor, limits)
+            if isInReserve { shared.reservedCount.add(1, ordering: .relaxed) }
             let client = shared.nextClient.add(1, ordering: .relaxed).oldValue
             let target = leastLoadedLoop()
             if target == loopIndex {
@@ -129,8 +130,9 @@ struct Acceptor {
         if shared.isDraining.load(ordering: .relaxed) {
             return ("-ERR Server is shutting down\r\n", "the server is shutting down")
         }
-        let excess = shared.clientCount.load(ordering: .relaxed) - limits.clientsMax
-        if excess >= 0, excess >= ReservedPlace.countMax || !hasReserve(descriptor, limits) {
+        if shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax,
+            shared.reservedCount.load(ordering: .relaxed) >= ReservedPlace.countMax || !hasReserve(descriptor, limits)
+        {
             return ("-ERR max number of clients reached\r\n", ReservedPlace.reason)
         }
         if limits.isProtected, shared.node.users.standard.admitsAll, !Socket.peerIsLoopback(descriptor) {

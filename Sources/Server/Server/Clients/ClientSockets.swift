@@ -121,6 +121,7 @@ final class ClientSockets {
         node.listeners.tracking.addresses.withLock { $0[client] = nil }
         node.memory.clientBytes.subtract(connection.pointee.countedBytes, ordering: .relaxed)
         scheduler.remove(connection)
+        releaseReservedPlace(of: connection)
         if connection.pointee.hasSocket {
             poller.remove(connection.pointee.descriptor)
             shared.clientCount.subtract(1, ordering: .relaxed)

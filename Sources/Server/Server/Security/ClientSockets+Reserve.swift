@@ -36,7 +36,7 @@ extension ClientSockets {
         _ command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
         guard isFull else {
-            connection.pointee.reservedPlace = nil
+            releaseReservedPlace(of: connection)
             return true
         }
         let session = connection.session
@@ -64,7 +64,7 @@ extension ClientSockets {
                 case .held: connection.pointee.lastActiveMilliseconds + ReservedPlace.idleMillisecondsMax
                 }
             if !isFull {
-                connection.pointee.reservedPlace = nil
+                releaseReservedPlace(of: connection)
             } else if steadyMilliseconds < deadline || place == .held && connection.pointee.isSuspended {
                 reservedClients.append(client)
             } else if connection.pointee.handshake != nil || connection.pointee.closesAfterReply {
@@ -75,6 +75,10 @@ extension ClientSockets {
                 reservedClients.append(client)
             }
         }
+    }
+
+    func releaseReservedPlace(of connection: UnsafeMutablePointer<ClientConnection>) {
+        if connection.pointee.reservedPlace.take() != nil { shared.reservedCount.subtract(1, ordering: .relaxed) }
     }
 
     private func refuse(_ connection: UnsafeMutablePointer<ClientConnection>) {
