@@ -97,4 +97,15 @@ private final class History {
             history.restoreEachMoment(from: sources, into: target)
         }
     }
+
+    @Test("Undo fetches the history of distant nodes while they create and drop keyspaces")
+    func besideConversions() {
+        let scenario = Scenario(
+            layout: Layout(
+                regions: [2, 1, 2], copies: 2, hasSmallLimits: true, options: ["threads=1", "snapshot-keep-hours=24"]),
+            clients: [.conversions, .accounts(.converted)],
+            faults: [[Incident(.changeOwner, at: .node(4), milliseconds: 6000)], [Incident(.undo, at: .node(2))]],
+            thinkMilliseconds: 300)
+        for seed in Search.seeds(count: 1) { #expect(scenario.run(seed: seed).failure == nil, "A2_SEED=\(seed)") }
+    }
 }

@@ -33,8 +33,7 @@ final class ClusterHistory {
     private var scratch: ScratchDirectory?
     private var copyCount = 0
 
-    private static let attemptsMax = 5
-    private static let partBytes = 1 << 20
+    private static let attemptsMax = 10
 
     init() {}
 
@@ -60,12 +59,7 @@ final class ClusterHistory {
                 try add(path, named: path)
                 continue
             }
-            // The node may delete its oldest files, or the folder of a keyspace, while they are read.
-            var fetched: DirectoryCopy?
-            for _ in 1..<Self.attemptsMax where fetched == nil {
-                fetched = try? fetch(member, session, since: since, tool)
-            }
-            let copy = try fetched ?? fetch(member, session, since: since, tool)
+            let copy = try fetch(member, session, since: since, tool)
             try add(copy.path, named: "the history of \(member.name)")
         }
         guard sources.isEmpty else { return }
@@ -108,19 +102,77 @@ final class ClusterHistory {
             \.copy)
     }
 
+    /// The node may delete its oldest files, or the folder of a keyspace, while they are read. Only the folders that are
+    /// incomplete are then listed and read again, so a keyspace that has been dropped meanwhile is left out.
     private func fetch(_ member: ClusterSession.Member, _ session: ClusterSession, since: Int64, _ tool: Tool) throws
         -> DirectoryCopy
     {
-        let interruption = ToolFailure.unreachable("\(member.name) has stopped sending its history: run this again")
-        guard let listing = try session.ask(member, "A2.FILES", "\(since)")?.elements else { throw interruption }
-        let files = listing.compactMap(\.elements).filter { $0.count == 2 }
-        let copy = try newCopy()
+        let remote = RemoteDirectory(member: member, session: session, sinceUnixMilliseconds: since)
         let progress = Progress(tool, "fetching the history of \(member.name)")
         defer { progress.end() }
-        for (number, file) in files.enumerated() {
-            let path = file[0].text ?? ""
-            guard case .integer(let length) = file[1] else {
-                try (file[1].bytes ?? []).withView { try copy.write($0, to: path, at: 0) }
+        var copy = try newCopy()
+        // A keyspace that is missing from the first listing is newer than the time to restore.
+        var wanted: Set<String>?
+        var failureCount = 0
+        while true {
+            var current: String?
+            do {
+                let folders = try remote.list().filter { wanted?.contains($0.key) ?? true }
+                wanted = Set(folders.keys)
+                for (folder, files) in folders.sorted(by: { $0.key < $1.key }) {
+                    current = folder
+                    try remote.copy(files, to: copy, progress)
+                    wanted?.remove(folder)
+                }
+                return copy
+            } catch {
+                failureCount += 1
+                guard failureCount < Self.attemptsMax else { throw error }
+                guard let current else { continue }
+                if current.isEmpty {
+                    copy = try newCopy()
+                } else {
+                    try SystemDisk().rename("\(copy.path)/\(current)", to: temporaryPath())
+                }
+            }
+        }
+    }
+}
+
+/// The data directory of a member, as A2.FILES shows it.
+private struct RemoteDirectory {
+    /// `contents` is a length, unless the listing has brought the file itself.
+    typealias File = (path: String, contents: ReplyValue)
+
+    let member: ClusterSession.Member
+    let session: ClusterSession
+    let sinceUnixMilliseconds: Int64
+
+    private static let partBytes = 1 << 20
+
+    private var interruption: ToolFailure {
+        .unreachable("\(member.name) has stopped sending its history: run this again")
+    }
+
+    /// The files by the folder of their keyspace. The node's own have the empty name.
+    func list() throws -> [String: [File]] {
+        guard let listing = try session.ask(member, "A2.FILES", "\(sinceUnixMilliseconds)")?.elements else {
+            throw interruption
+        }
+        let files = listing.compactMap(\.elements).filter { $0.count == 2 }.map { File($0[0].text ?? "", $0[1]) }
+        guard files.allSatisfy({ LiveDirectory.isListable($0.path) }) else {
+            throw ToolFailure.refused("\(member.name) lists a file that no data directory has")
+        }
+        return Dictionary(grouping: files) { file in
+            let parts = file.path.split(separator: "/")
+            return parts.count > 2 ? parts.prefix(2).joined(separator: "/") : ""
+        }
+    }
+
+    func copy(_ files: [File], to copy: DirectoryCopy, _ progress: Progress) throws {
+        for (number, (path, contents)) in files.enumerated() {
+            guard case .integer(let length) = contents else {
+                try (contents.bytes ?? []).withView { try copy.write($0, to: path, at: 0) }
                 continue
             }
             for offset in stride(from: 0, to: Int(length), by: Self.partBytes) {
@@ -132,6 +184,5 @@ final class ClusterHistory {
                 progress.show("file \(number + 1) of \(files.count), \(String(humanBytes: offset))")
             }
         }
-        return copy
     }
 }
