@@ -42,6 +42,30 @@ extension SimulatedCluster {
 }
 
 @Suite(.longRunning, .needsDebugBuild) struct ConversionTests {
+    @Test("A forwarded transaction that its home reaches only after an adoption does not write the hidden CRDT key")
+    func lateTransaction() {
+        simulate(Layout(copies: 1)) { cluster in
+            let tags = 0..<12
+            for tag in tags { cluster.ask(cluster[1], "SET v:{\(tag)} 5") }
+            let path = cluster.network.path(from: 3, to: 2)
+            for tag in tags { cluster.ask(cluster[3], "GET v:{\(tag)}") }
+            let delay = exchange(&path.delayMicroseconds, with: 2_500_000)
+            let joins = tags.map { tag in
+                cluster.concurrently {
+                    // The first command is admitted under the new map, which must not count for the transaction.
+                    let lines = ["RENAME {\(tag)}a {\(tag)}b", "MULTI", "INCR v:{\(tag)}", "EXEC"]
+                    let reply = cluster.client(3).run(lines.map(\.words))[3]
+                    cluster.expect(reply.leaves == ["6"], "the increment of v:{\(tag)} gives \(reply.leaves)")
+                }
+            }
+            cluster.pass(milliseconds: 5)
+            path.delayMicroseconds = delay
+            cluster.expect(adopt + " FORCE", at: 1, gives: "OK")
+            for join in joins { join() }
+            for tag in tags { cluster.expect("GET v:{\(tag)}", at: 1, gives: "6") }
+        }
+    }
+
     @Test(
         "All types, TTLs and consumer groups go there and back",
         arguments: [Layout(regions: [1]), regions, Layout(copies: 2)])

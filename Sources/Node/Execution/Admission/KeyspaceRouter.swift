@@ -55,15 +55,20 @@ public struct KeyspaceRouter: ~Copyable {
         for index in trials.indices { trials[index].examine(command, arguments, session, on: node) }
         if command.pointee.flags.contains(.runsTransaction) {
             if case .keyspace = session.pointee.watch { return copy }
-            return session.pointee.strong.plainGeneration == generation ? nil : copy
+            return session.pointee.transaction?.plainGeneration == generation ? nil : copy
         }
         let isPlain = isPlain(command, arguments, session.pointee.database)
-        if session.pointee.transaction == nil {
-            session.pointee.strong.plainGeneration = generation
-        } else if !isPlain {
-            session.pointee.strong.plainGeneration = 0
+        if let transaction = session.pointee.transaction {
+            let wasPlain = transaction.queue.isEmpty || transaction.plainGeneration == generation
+            transaction.plainGeneration = wasPlain && isPlain ? generation : 0
         }
         return isPlain ? nil : copy
+    }
+
+    /// Whether an admitted command would write the hidden CRDT copy of a strong key.
+    func writesHiddenKey(_ command: Command.Reference, _ arguments: Arguments, database: Int) -> Bool {
+        scope == nil && admitsClients && command.pointee.hasSingleKey && command.pointee.flags.contains(.write)
+            && hasKeyspace(arguments[command.pointee.firstKey], database)
     }
 
     /// That of the map under which the client's command was admitted.

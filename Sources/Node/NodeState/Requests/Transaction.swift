@@ -19,6 +19,9 @@ public final class Transaction {
     public private(set) var partitions = PartitionSet()
     /// Each queued command has exactly one key.
     public private(set) var hasOnlySingleKeys = true
+    /// The `KeyspaceDirectory.generation` under which each command was found to be far from all keyspaces. Otherwise 0,
+    /// as in a transaction that another node has queued.
+    public var plainGeneration: UInt64 = 0
     private var ranges: [ArgumentRange] = []
     private var bytes = ByteBuffer(capacity: 256)
     private var blocks: [CountedBlock] = []
@@ -85,6 +88,7 @@ public final class Transaction {
         if !blocks.isEmpty { releaseBlocks() }
         isBroken = false
         hasOnlySingleKeys = true
+        plainGeneration = 0
         flags = []
         partitions = PartitionSet()
     }

@@ -37,8 +37,6 @@ public struct StrongSession: Sendable {
     public var readMode = ReadMode.consistent
     /// The keyspaces' replies to the next command, which spans them and the CRDT keys.
     public var gathered: [[UInt8]]?
-    /// The `KeyspaceDirectory.generation` under which no command since MULTI has come near a keyspace; otherwise 0.
-    public var plainGeneration: UInt64 = 0
     public var redirect = Redirect.refused
     /// The session stands for a client at a keyspace's voter, where the reasons to reject CRDT writes do not apply.
     public var isHosted = false
