@@ -104,6 +104,13 @@ public struct ClockGuard: Sendable {
     private mutating func judge(_ leaseUnixMilliseconds: Int64?, _ now: Moment) -> ClockVerdict {
         let offset = Self.offset(now)
         noticeJump(offset, now)
+        // A clock that was behind has been corrected. The peers need not be in reach to confirm the time that they had.
+        if jumpedAtMilliseconds != nil, let lead = lead(of: offset, heardAfter: nil),
+            lead.magnitude <= limitMilliseconds
+        {
+            baselineMilliseconds = offset
+            jumpedAtMilliseconds = nil
+        }
         if let jumpedAt = jumpedAtMilliseconds {
             guard let lead = lead(of: offset, heardAfter: jumpedAt), lead <= limitMilliseconds else {
                 probe("a clock jump stops writes")

@@ -88,6 +88,15 @@ private func hear(_ guarding: inout ClockGuard, _ ahead: [Int64], second: Int64,
         #expect(guarding.verdict(at(501, wall: 501)) == .trusted)
     }
 
+    @Test("A clock that was behind may be corrected while all peers are out of reach")
+    func correction() {
+        var guarding = ClockGuard(at(0))
+        hear(&guarding, [0, 0], second: 1, now: at(1))
+        _ = guarding.verdict(at(2, wall: -3598))
+        #expect(guarding.verdict(at(3)) == .trusted)
+        #expect(isRefused(guarding.verdict(at(4, wall: 3604)), "jumped forward"))
+    }
+
     @Test("Several small jumps add up, slewing does not")
     func slewing() {
         var guarding = ClockGuard(at(0))
