@@ -41,7 +41,6 @@ public final class CatalogKeeper {
 
     public var faults = StrongFaults.injected
     public var inputs: [ConsensusInput] = []
-    public var answers: [Answer] = []
     /// The node's log has to be synced.
     public var wantsSync = false
     /// When `step` is due although the catalog has not changed.
@@ -49,6 +48,9 @@ public final class CatalogKeeper {
     public var conversions: ConversionKeeper
     private let node: Node
     private var creator: KeyspaceCreator
+    private var answers: [Answer] = []
+    /// By ticket.
+    private var absorptions: [UInt64: Absorption] = [:]
     private var progress: [KeyspaceID: Progress] = [:]
     private var seenGeneration: UInt64 = 0
     private var drops: [(ticket: UInt64, ids: [KeyspaceID], reply: String)] = []
@@ -71,6 +73,26 @@ public final class CatalogKeeper {
     }
 
     public func submit(_ request: KeyspaceRequest, ticket: UInt64, now: Int64) {
+        var absorption = Absorption(request, in: node.cluster.keyspaces.contents)
+        start(absorption?.nextRequest() ?? request, ticket: ticket, now: now)
+        absorptions[ticket] = absorption
+    }
+
+    /// Call after each step.
+    public func takeAnswers(now: Int64) -> [Answer] {
+        exchange(&answers, with: []).compactMap { answer in
+            switch absorptions[answer.ticket]?.step(after: answer.reply) ?? .reply(answer.reply) {
+            case .submit(let request):
+                start(request, ticket: answer.ticket, now: now)
+                return nil
+            case .reply(let reply):
+                absorptions[answer.ticket] = nil
+                return (answer.ticket, reply)
+            }
+        }
+    }
+
+    private func start(_ request: KeyspaceRequest, ticket: UInt64, now: Int64) {
         nextStepMilliseconds = now
         let catalog = node.cluster.keyspaces.contents.catalog
         if case .change(let id, let change) = request {
@@ -80,7 +102,7 @@ public final class CatalogKeeper {
         if let gate = node.shutGate { return answers.append((ticket, "-" + gate.text)) }
         switch request {
         case .change: break
-        case .create(let definition): creator.begin(definition, ticket: ticket, now: now)
+        case .create(let definition), .replace(let definition): creator.begin(definition, ticket: ticket, now: now)
         case .release(let id, let pause): conversions.release(id, pauseMilliseconds: pause, ticket: ticket, now: now)
         case .drop(let name):
             let ids = catalog.entries.filter { !$0.isDropped && $0.definition?.name == name }.map(\.id)

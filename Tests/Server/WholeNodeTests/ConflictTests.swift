@@ -19,6 +19,13 @@ extension SimulatedCluster {
         expect(found == expected.sorted(), "the conflicts are \(found)")
     }
 
+    /// The command with which the finding of node 2 ends.
+    fileprivate func cure() -> String? {
+        ask(self[2], "A2.HEALTH").leaves.lazy.compactMap { text in
+            text.firstRange(of: ": a2 console A2.KEYSPACE ADOPT").map { String(text[$0.lowerBound...].dropFirst(13)) }
+        }.first
+    }
+
     /// Commands are separated by semicolons.
     fileprivate func run(_ lines: String, at node: Int) {
         _ = ask(self[node], lines.split(separator: ";").map { String($0).words })
@@ -35,13 +42,75 @@ extension SimulatedCluster {
     }
 }
 
+/// Commands that two nodes run at the same time. K stands for the key, and WHO for the node. A line that begins with
+/// `lua` is a script, in which `r` is `redis.call`.
+private struct Recipe {
+    let name: String
+    let setup: String
+    let commands: String
+    /// Nil if it must give no finding.
+    let kind: String?
+
+    init(_ name: String, after setup: String = "PING", _ commands: String, is kind: String?) {
+        self.name = name
+        self.setup = setup
+        self.commands = commands
+        self.kind = kind
+    }
+
+    func text(_ lines: String, by who: String) -> String {
+        let script = "EVAL local\tr=redis.call\t\(lines.dropFirst(4).replacing(" ", with: "\t")) 0"
+        return (lines.hasPrefix("lua ") ? script : lines).replacing("WHO", with: who).replacing(
+            /\bK\b/, with: name + ":1")
+    }
+
+    private static let due = "ZADD K 1 job 99 later"
+    private static let list = "RPUSH K job next"
+    private static let group = "XADD K 1-1 f 1;XGROUP CREATE K g 0"
+
+    static let all = [
+        Recipe("getset", "GETSET K WHO", is: "lost"),
+        Recipe("setget", "SET K WHO GET", is: "lost"),
+        Recipe("hsetex", "HSETEX K FNX FIELDS 2 f WHO g WHO", is: "granted"),
+        Recipe("msetex", "MSETEX 1 K WHO NX", is: "granted"),
+        Recipe("renamenx", "RPUSH {K}WHO x;RENAMENX {K}WHO K", is: "granted"),
+        Recipe("jsonlock", "JSON.SET K $ {} NX", is: "granted"),
+        Recipe("hgetdel", after: "HSET K f 1 g 1", "HGETDEL K FIELDS 1 f", is: "taken"),
+        Recipe("blpop", after: list, "MULTI;BLPOP K 0;EXEC", is: "taken"),
+        Recipe("noack", after: group, "XREADGROUP GROUP g WHO NOACK STREAMS K >", is: "taken"),
+        Recipe("reclaim", after: group + ";XREADGROUP GROUP g dead STREAMS K >", "XCLAIM K g WHO 0 1-1", is: "taken"),
+        Recipe("huey", after: due, "lua r('zrangebyscore','K',0,5) r('zremrangebyscore','K',0,5)", is: "taken"),
+        Recipe("laravel", after: due, "lua r('zrangebyscore','K',0,5) r('zremrangebyrank','K',0,0)", is: "taken"),
+        Recipe("batch", after: list, "MULTI;LRANGE K 0 0;LTRIM K 1 -1;EXEC", is: "taken"),
+        Recipe("drain", after: "RPUSH K job", "MULTI;LRANGE K 0 -1;DEL K;EXEC", is: "taken"),
+        Recipe("voucher", after: "SET K 1", "lua r('get','K') r('del','K')", is: "taken"),
+        Recipe("watched", after: "SET K 1", "WATCH K;GET K;MULTI;DEL K;EXEC", is: "taken"),
+        Recipe("stock", after: "SET K 1", "lua r('get','K') r('decr','K')", is: "lost"),
+        Recipe("seats", after: "HSET K f 1", "lua r('hget','K','f') r('hincrby','K','f',-1)", is: "lost"),
+        Recipe("name", "lua r('hexists','K','f') r('hset','K','f','WHO')", is: "lost"),
+        Recipe("once", "lua r('sismember','K','m') r('sadd','K','m')", is: "lost"),
+        Recipe("record", after: "HSET K f 1", "lua r('hgetall','K') r('hset','K','f','WHO')", is: "lost"),
+        Recipe("cache", "SET K same NX", is: "granted"),
+
+        Recipe("limiter", "SET K 0 NX EX 60;INCR K", is: nil),
+        Recipe("atomiclimiter", "MULTI;SET K 0 NX EX 60;INCR K;EXEC", is: nil),
+        Recipe("window", "lua r('pttl','K') r('incr','K') r('get','K') r('pexpire','K',60000)", is: nil),
+        Recipe("statistics", "lua r('exists','K') r('hincrby','K','hits',1)", is: nil),
+        Recipe("cleanup", after: due, "ZRANGEBYSCORE K 0 5;ZREM K job", is: nil),
+        Recipe("prune", after: list, "LRANGE K 0 -1;LREM K 1 job", is: nil),
+        Recipe("otherfield", after: "HSET K f 1", "lua r('hget','K','f') r('hset','K','g',1)", is: nil),
+        Recipe("ownjobs", "RPUSH K WHO;LPOP K", is: nil),
+        Recipe("ordinary", "SADD K m;ZADD {K}z NX 1 m;INCR {K}n", is: nil),
+    ]
+}
+
 @Suite(.longRunning, .needsDebugBuild) struct ConflictTests {
     private static let setup =
         "RPUSH list:a 1 2;RPUSH moved:a 1;ZADD due:a 1 x 2 y;SADD set:a x;MSET once:a 1 equal:a 1;XADD log:a * f 1;XGROUP CREATE log:a g 0"
 
     private static func claims(by who: String) -> String {
         "SET lock:a \(who) NX;DEL lock:a;MSETNX both:a 1 both:b 1;HSETNX field:a f \(who);LPOP list:a 2;RPOPLPUSH moved:a moved:b;"
-            + "ZRANGE due:a 0 0;ZREM due:a x;SPOP set:a;GETDEL once:a;XREADGROUP GROUP g \(who) STREAMS log:a >;"
+            + "ZPOPMIN due:a;SPOP set:a;GETDEL once:a;XREADGROUP GROUP g \(who) STREAMS log:a >;"
             + "SET equal:a \(who) IFEQ 1;WATCH watch:a;MULTI;SET watch:a \(who);EXEC;SET plain:a \(who);SET same:a 1;INCR sum:a;"
             + "EVAL redis.call('get',KEYS[1])redis.call('set',KEYS[1],1) 1 script:a;"
             + "EVAL redis.call('exists',KEYS[1])redis.call('hincrby',KEYS[1],'\(who)',1) 1 mutex:a"
@@ -58,18 +127,104 @@ extension SimulatedCluster {
                 "script: lost 1",
                 "plain: overwritten 1",
             ])
-            func cure() -> String? {
-                cluster.ask(cluster[2], "A2.HEALTH").leaves.lazy.compactMap { text in
-                    text.firstRange(of: ": a2 console A2.KEYSPACE ADOPT").map {
-                        String(text[$0.lowerBound...].dropFirst(13))
-                    }
-                }.first
+            cluster.expect(
+                cluster.cure()?.contains(" DB 0 PREFIX ") == true, "the cure is \(cluster.cure() ?? "missing")")
+            cluster.run("MULTI;SADD lists a;LPUSH list:a 1;SET both:a 2;EXEC", at: 2)
+            cluster.expect(cluster.cure() == "A2.KEYSPACE ADOPT db0 DB 0", "the cure leaves out keys")
+            cluster.expect(cluster.cure() ?? "PING", at: 1, gives: "OK")
+            cluster.expect(cluster.cure() == nil, "the finding outlasts the cure")
+        }
+    }
+
+    @Test("Each harmful recipe gives one conflict, and no harmless one gives any") func recipes() {
+        simulate(Layout(regions: [2])) { cluster in
+            func all(_ lines: KeyPath<Recipe, String>, by who: String) -> String {
+                Recipe.all.map { $0.text($0[keyPath: lines], by: who) }.joined(separator: ";")
             }
-            cluster.expect(cure()?.contains(" DB 0 PREFIX ") == true, "the cure is \(cure() ?? "missing")")
-            cluster.run("MULTI;SADD lists a;LPUSH list:a 1;EXEC", at: 2)
-            cluster.expect(cure() == "A2.KEYSPACE ADOPT db0 DB 0", "the cure leaves out keys")
-            cluster.expect(cure() ?? "PING", at: 1, gives: "OK")
-            cluster.expect(cure() == nil, "the finding outlasts the cure")
+            cluster.runApart(after: all(\.setup, by: ""), all(\.commands, by: "a"), all(\.commands, by: "b"))
+            cluster.expectConflicts(Recipe.all.compactMap { recipe in recipe.kind.map { "\(recipe.name): \($0) 1" } })
+        }
+    }
+
+    @Test("A limiter's conflict is withdrawn if it was counted before the increment") func lateIncrement() {
+        simulate(Layout(regions: [2])) { cluster in
+            let client = cluster.client(2)
+            cluster.cutting(cluster.paths(cluster[1])) {
+                cluster.run("SET limit:1 0 NX", at: 1)
+                client.call("SET limit:1 0 NX")
+                cluster.run("PING", at: 1)
+            }
+            // The claim stays until every member has the write.
+            cluster.cutting([cluster.network.path(from: 2, to: 1)]) {
+                cluster.wait { cluster.cure() == nil ? "no conflict" : nil }
+                client.call("INCR limit:1")
+            }
+            cluster.expectConflicts([])
+        }
+    }
+
+    @Test(
+        "The cure covers the keys that are used together and no more, and prevents the next conflict",
+        arguments: [
+            ("app:lock:order:#", "PING", "PREFIX app:lock:order:"), ("lock-#", "PING", "PREFIX lock-"),
+            ("cronlock", "PING", "PREFIX cronlock"),
+            ("app:lock:#", "MSET app:lock:x 1 app:owner 1", "PREFIX app: REPLACE"),
+            ("lock:#", "MSET lock:x 1 owner 1", "db0 DB 0 REPLACE"),
+        ])
+    func cures(key: String, other: String, wanted: String) {
+        simulate(Layout()) { cluster in
+            cluster.ask(cluster[1], "A2.KEYSPACE CREATE mail PREFIX app:mail:")
+            let locks = (1...2).map { "SET \(key.replacing("#", with: "\($0)")) 1 NX PX 3000" }.joined(separator: ";")
+            // Only a sample of the commands is examined.
+            cluster.run(Array(repeating: "MULTI;\(other);EXEC", count: 300).joined(separator: ";"), at: 2)
+            cluster.runApart(after: "SET app:mail:1 kept", locks, locks)
+            cluster.wait { cluster.cure() == nil ? "no finding" : nil }
+            let cure = cluster.cure() ?? ""
+            cluster.expect(cure.hasSuffix(wanted), "the cure is \(cure)")
+            cluster.pass(milliseconds: 3000)
+            cluster.expect(cure, at: 1, gives: "OK")
+            let next = "SET \(key.replacing("#", with: "3")) 1 NX"
+            cluster.cutting(cluster.paths(cluster[3])) {
+                cluster.ask(cluster[1], next)
+                cluster.expect(cluster.client(3).call(next).isError, "an isolated node grants the lock")
+            }
+            cluster.expect("GET app:mail:1", at: 2, gives: "kept")
+            cluster.expect(cluster.ask(cluster[2], "A2.KEYSPACE OF app:mail:1") != .null, "a key is no longer strong")
+        }
+    }
+
+    @Test("An ADOPT that fails gives the keyspaces that it was to replace their keys back") func failedAbsorption() {
+        simulate(Layout()) { cluster in
+            cluster.ask(cluster[1], "A2.KEYSPACE CREATE mail PREFIX app:mail:")
+            cluster.ask(cluster[1], "SET app:mail:1 kept")
+            var isMixing = true
+            let join = cluster.concurrently {
+                let client = cluster.client(2)
+                while isMixing {
+                    client.call("RENAME app:draft other")
+                    cluster.pass(milliseconds: 50)
+                }
+            }
+            cluster.expect("A2.KEYSPACE ADOPT app PREFIX app:", at: 1, gives: "ERR the keys overlap")
+            cluster.expect("A2.KEYSPACE ADOPT app PREFIX app: REPLACE", at: 1, gives: "ERR nothing was changed")
+            isMixing = false
+            join()
+            cluster.expect("A2.KEYSPACE OF app:mail:1", at: 3, gives: "mail")
+            cluster.expect("GET app:mail:1", at: 3, gives: "kept")
+        }
+    }
+
+    @Test("Claims that a restart has forgotten are counted as unchecked") func restart() {
+        simulate(Layout(regions: [2])) { cluster in
+            cluster.cutting(cluster.paths(cluster[1])) {
+                for node in 1...2 { cluster.run("SET lock:1 \(node) NX", at: node) }
+                cluster.stop(cluster[2])
+                cluster.start(cluster[2])
+                cluster.pass(milliseconds: 1000)
+            }
+            cluster.wait(milliseconds: 60_000) {
+                cluster.ask(cluster[2], "A2.HEALTH").leaves.contains("conflicts-unchecked") ? nil : "no finding"
+            }
         }
     }
 
@@ -81,6 +236,19 @@ extension SimulatedCluster {
                     (round % 2 == 0 ? "FLUSHALL;" + Self.setup + ";" : "") + Self.claims(by: "\(round)") + ";WAIT 2 0",
                     at: node)
             }
+            cluster.expectConflicts([])
+        }
+    }
+
+    @Test("A blocked client that is served claims nothing in the partitions of its other keys") func otherKeys() {
+        simulate(Layout(regions: [2])) { cluster in
+            for node in 1...2 {
+                let join = cluster.concurrently { cluster.client(node).call("BLPOP first second:1 0") }
+                cluster.pass(milliseconds: 50)
+                cluster.run("RPUSH first x", at: node)
+                join()
+            }
+            cluster.runApart(after: "RPUSH second:1 a b", "LREM second:1 1 a", "LREM second:1 1 a")
             cluster.expectConflicts([])
         }
     }

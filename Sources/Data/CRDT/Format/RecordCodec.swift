@@ -38,7 +38,7 @@ public enum RecordCodec {
         static let lifetime = Flags(rawValue: 16)
         static let patches = Flags(rawValue: 32)
         static let extra = Flags(rawValue: 64)
-        /// With other flags, the same bit marks a grant or a take; see `RecordSummary`.
+        /// With other flags, the same bit marks a claim; see `RecordSummary`.
         static let database = Flags(rawValue: 128)
     }
 

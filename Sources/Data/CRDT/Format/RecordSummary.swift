@@ -7,8 +7,8 @@ public struct RecordSummary {
     public let offset: Int
     private let flags: RecordCodec.Flags
 
-    /// The record grants a lock or takes a job.
-    public var isMarked: Bool { flags.contains(.database) }
+    /// The author has claimed the cell.
+    public var isMarked: Bool
     public var setsValue: Bool { flags.contains(.base) }
     public var writesValue: Bool { !flags.isDisjoint(with: [.base, .increment, .patches]) }
     public var removes: Bool { flags.contains(.clear) && !writesValue }
@@ -25,8 +25,10 @@ public struct RecordSummary {
             let start = reader
             func visit(_ place: CellPlace, _ value: ByteView) {
                 guard place.part != .deadline else { return }
+                let flags = RecordCodec.Flags(rawValue: records[start.offset])
                 body(
-                    RecordSummary(place: place, offset: start.offset, flags: .init(rawValue: records[start.offset])),
+                    RecordSummary(
+                        place: place, offset: start.offset, flags: flags, isMarked: flags.contains(.database)),
                     value)
             }
             if let plain = PlainRecord(&reader) {

@@ -139,6 +139,11 @@ public struct CollectionHandle {
 
     /// Returns whether the element existed. Removing the last element removes the whole key.
     public func remove(_ name: ByteView) -> Bool {
+        if key.mayBeClaimed { noteTake(named: name) }
+        return removeCell(name)
+    }
+
+    func removeCell(_ name: ByteView) -> Bool {
         noteWrite(isNews: true)
         if !key.drafts, collection.count > 1, let packed = PackedElement(name, in: collection, key.partition) {
             if packed.stamp == nil { return false }

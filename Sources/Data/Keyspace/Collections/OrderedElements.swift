@@ -165,11 +165,12 @@ extension CollectionHandle {
     /// Removes the elements at these positions. Removing the last element removes the whole key.
     public func remove(_ places: Range<Int>) {
         if places.isEmpty { return }
+        if key.mayBeClaimed { noteTake(of: places) }
         let count = count
         if places.count == count, count > 1 { return key.partitionDraft.flush(collection) }
         let isPop = places.count == 1 && count > 1 && (places.lowerBound == 0 || places.upperBound == count)
         if isPop, PackedEnds(self)?.pop(places.lowerBound == 0 ? .left : .right) == true { return }
-        for _ in batch(places) { withName(at: places.lowerBound) { _ = remove($0) } }
+        for _ in batch(places) { withName(at: places.lowerBound) { _ = removeCell($0) } }
         if isPop, type == .sortedSet { ranks.prefetchPops(from: places.lowerBound == 0 ? .left : .right) }
     }
 

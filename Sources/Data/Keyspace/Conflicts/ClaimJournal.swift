@@ -1,5 +1,8 @@
 /// The recent writes of a partition whose clients believe that they were the only ones: locks, pops and conditional writes.
 ///
+/// The executor states an `Intent` before a command runs. The cells under it that the frame then writes or removes are
+/// claimed, and their records are marked. Two concurrent claims of a cell are a conflict.
+///
 /// A released lock or a popped job leaves no cell, so the data cannot show a conflict. But a peer's write that arrives
 /// after a claim and has a lower stamp was concurrent with it. Only the author of the later write sees that, so a
 /// conflict is counted on one node.
@@ -7,34 +10,80 @@ import A2Base
 import A2CRDT
 
 public struct ClaimJournal: ~Copyable {
-    struct Claim {
+    public struct Intent: Equatable {
+        /// Each scope includes the removal of cells.
+        public enum Scope {
+            case removals
+            case cells
+            /// A write of any cell claims all cells.
+            case key
+        }
+
         let keyHash: UInt64
         /// Zero for any cell of the key.
         let elementHash: UInt64
-        /// The write that has put the taken element there.
-        let dot: Stamp
         let client: UInt64
-        /// Nil once it has been counted, or if its frame has not written the cell.
-        var kind: Conflict.Kind?
-        /// A script has read the cell, which matters only if it also sets it.
-        var needsValue = false
-        var stamp = Stamp.zero
+        let kind: Conflict.Kind
+        let scope: Scope
+        /// A script or transaction has only read the cells so far.
+        var awaitsWrite: Bool
 
-        func concerns(keyHash: UInt64, elementHash: UInt64) -> Bool {
-            self.keyHash == keyHash && (self.elementHash == elementHash || self.elementHash == 0 || elementHash == 0)
-        }
-
-        /// A delivery to a consumer group writes a cell instead of removing one.
-        func isOfSameKind(as record: RecordSummary) -> Bool {
-            kind == .taken && record.place.type != .stream ? record.removes : record.writesValue
+        func concerns(_ cell: CellHashes) -> Bool {
+            !awaitsWrite && keyHash == cell.key && (elementHash == 0 || elementHash == cell.element)
         }
     }
 
+    struct CellHashes {
+        let key: UInt64
+        /// Zero for a string, and for all elements of a collection.
+        var element: UInt64
+
+        func overlaps(_ other: CellHashes) -> Bool {
+            key == other.key && (element == other.element || element == 0 || other.element == 0)
+        }
+    }
+
+    struct Claim {
+        enum Form {
+            case removal
+            case write
+            /// The value depends on the one that it replaces, so a rival that claims nothing is lost too.
+            case overwrite
+            /// An increment has created the key. That claims every write but increments of the same cell.
+            case firstIncrement
+        }
+
+        let cell: CellHashes
+        /// The write that has put a removed cell there.
+        var dot = Stamp.zero
+        let client: UInt64
+        let kind: Conflict.Kind
+        let form: Form
+        var isOpen = true
+        var stamp = Stamp.zero
+
+        func isContradicted(by record: RecordSummary, of rival: CellHashes) -> Bool {
+            switch form {
+            case .removal: record.isMarked && record.removes && cell.overlaps(rival)
+            case .write: record.isMarked && record.writesValue && cell.overlaps(rival)
+            case .overwrite: (record.isMarked ? record.writesValue : record.setsValue) && cell.overlaps(rival)
+            case .firstIncrement:
+                record.isMarked && record.writesValue && cell.key == rival.key
+                    && (record.setsValue || cell.element != rival.element)
+            }
+        }
+    }
+
+    /// Whether the frame that is being drafted has intents.
+    private(set) var isDrafting = false
+    private var intents: [Intent] = []
     /// The claims of the frame that is being drafted, which follow the others in the ring.
-    private(set) var draftedCount = 0
+    private var draftedCount = 0
     private(set) var latestStamp = Stamp.zero
-    private var latestLostStamp = Stamp.zero
-    /// Claims that were dropped before all their rivals could have arrived.
+    private var latestOverwriteStamp = Stamp.zero
+    /// Own writes up to this stamp may have had claims that are not in the ring.
+    private var forgottenStamp = Stamp.zero
+    /// Claims of this node or of a peer that could not be compared with all concurrent writes.
     public var uncheckedCount = 0
     private var ring = UnsafeMutableBufferPointer<Claim>(start: nil, count: 0)
     private var start = 0
@@ -43,6 +92,8 @@ public struct ClaimJournal: ~Copyable {
     /// 12 MB for all partitions.
     private static let countMax = 1024
     private static let draftedMax = 128
+    /// How far `withdrawGrant` looks back.
+    private static let recentCount = 64
 
     deinit { ring.deallocate() }
 
@@ -52,19 +103,72 @@ public struct ClaimJournal: ~Copyable {
         nonmutating set { ring[index & (ring.count &- 1)] = newValue }
     }
 
+    /// No rival of a claim at or before the stable cut can still arrive.
+    mutating func trim(upTo cut: Stamp) {
+        while start < end, self[start].stamp <= cut { start += 1 }
+        guard start == end, draftedCount == 0, ring.count > 8 else { return }
+        exchange(&ring, with: UnsafeMutableBufferPointer(start: nil, count: 0)).deallocate()
+    }
+
+    /// A state has brought writes whose frames this node will not examine.
+    public mutating func noteStateTransfer() {
+        for index in start..<end where self[index].isOpen {
+            uncheckedCount += 1
+            self[index].isOpen = false
+        }
+    }
+
+    fileprivate mutating func forget(upTo stamp: Stamp) {
+        forgottenStamp = max(forgottenStamp, stamp)
+        latestStamp = max(latestStamp, stamp)
+    }
+
     @inline(__always)
-    mutating func add(_ claim: Claim) {
-        guard draftedCount < Self.draftedMax else { return uncheckedCount &+= claim.needsValue ? 0 : 1 }
+    fileprivate static func hash(ofKey hash: UInt64, database: Int) -> UInt64 {
+        hash &+ UInt64(truncatingIfNeeded: database)
+    }
+
+    @inline(__always)
+    fileprivate static func hash(ofElement name: ByteView) -> UInt64 { keyHash(name, seed: 0) | 1 }
+
+    private static func hashes(of place: CellPlace, seed: UInt64) -> CellHashes {
+        CellHashes(
+            key: hash(ofKey: keyHash(place.key, seed: seed), database: place.database),
+            element: place.isInCollection && place.part == .element ? hash(ofElement: place.element) : 0)
+    }
+
+    // MARK: Own frames
+
+    fileprivate mutating func add(_ intent: Intent) {
+        isDrafting = true
+        // A script that reads many keys mostly writes the last ones.
+        if intents.count == Self.draftedMax { intents.removeFirst(Self.draftedMax / 2) }
+        if intents.last != intent { intents.append(intent) }
+    }
+
+    fileprivate mutating func noteWrite(ofKey hash: UInt64) {
+        for index in intents.indices where intents[index].keyHash == hash { intents[index].awaitsWrite = false }
+    }
+
+    fileprivate func intent(for cell: CellHashes) -> Intent? {
+        intents.last { $0.concerns(cell) || cell.element == 0 && !$0.awaitsWrite && $0.keyHash == cell.key }
+    }
+
+    /// False if the frame has too many claims. One conflict of a frame is enough for a finding.
+    @discardableResult @inline(__always)
+    fileprivate mutating func add(_ claim: Claim) -> Bool {
+        guard draftedCount < Self.draftedMax else { return false }
         if end &+ draftedCount &- start == ring.count {
             if ring.count < Self.countMax {
                 grow()
             } else {
+                forgottenStamp = self[start].stamp
                 start &+= 1
-                uncheckedCount &+= 1
             }
         }
         self[end &+ draftedCount] = claim
         draftedCount &+= 1
+        return true
     }
 
     @inline(never)
@@ -77,90 +181,123 @@ public struct ClaimJournal: ~Copyable {
     }
 
     @inline(__always)
-    public mutating func dropDrafted() { draftedCount = 0 }
+    public mutating func dropDrafted() { if isDrafting { endDraft() } }
 
-    /// No rival of a claim at or before the stable cut can still arrive.
-    mutating func trim(upTo cut: Stamp) {
-        while start < end, self[start].stamp <= cut { start += 1 }
-        guard start == end, draftedCount == 0, ring.count > 8 else { return }
-        exchange(&ring, with: UnsafeMutableBufferPointer(start: nil, count: 0)).deallocate()
-    }
-
-    /// A state has brought writes whose frames this node will not examine.
-    public mutating func noteStateTransfer() { uncheckedCount += end - start }
-
-    @inline(__always)
-    static func hash(ofKey hash: UInt64, database: Int) -> UInt64 { hash &+ UInt64(truncatingIfNeeded: database) }
-
-    @inline(__always)
-    static func hash(ofElement name: ByteView) -> UInt64 { keyHash(name, seed: 0) | 1 }
-
-    private static func hashes(of place: CellPlace, seed: UInt64) -> (key: UInt64, element: UInt64) {
-        (
-            hash(ofKey: keyHash(place.key, seed: seed), database: place.database),
-            place.isInCollection && place.part == .element ? hash(ofElement: place.element) : 0
-        )
-    }
-
-    // MARK: Own frames
-
-    /// Keeps the drafted claims whose cells the frame has written, and marks the records of grants and takes.
     @inline(never)
-    mutating func commit(_ stamp: Stamp, records: inout ByteBuffer, isSingleWrite: Bool, seed: UInt64) {
-        let drafted = end..<end &+ exchange(&draftedCount, with: 0)
-        if isSingleWrite, drafted.count == 1, !records.isEmpty {
-            self[end].stamp = stamp
-            if self[end].kind != .lost { RecordSummary.mark(at: 0, in: &records) }
-        } else {
-            match(drafted, stamp: stamp, records: &records, seed: seed)
+    private mutating func endDraft() {
+        isDrafting = false
+        intents.removeAll(keepingCapacity: true)
+        draftedCount = 0
+    }
+
+    /// Returns whether the grant has already been counted as a conflict.
+    fileprivate mutating func withdrawGrant(ofKey hash: UInt64, by client: UInt64) -> Bool {
+        if isDrafting { intents.removeAll { $0.keyHash == hash && $0.kind == .granted } }
+        for index in (max(start, end - Self.recentCount)..<end).reversed()
+        where self[index].cell.key == hash && self[index].client == client && self[index].kind == .granted {
+            return !exchange(&self[index].isOpen, with: false)
         }
-        for index in drafted where self[index].stamp == stamp {
-            if self[index].kind == .lost { latestLostStamp = stamp }
+        return false
+    }
+
+    /// Keeps the claims of the cells that the frame has written or removed, and marks their records.
+    @inline(never)
+    fileprivate mutating func commit(_ stamp: Stamp, records: inout ByteBuffer, isSingleWrite: Bool, seed: UInt64) {
+        if isSingleWrite, draftedCount == 1, self[end].form == .removal, !records.isEmpty {
+            self[end].stamp = stamp
+            RecordSummary.mark(at: 0, in: &records)
+        } else if draftedCount > 0 || intents.contains(where: { !$0.awaitsWrite }) {
+            match(stamp, records: &records, seed: seed)
+        }
+        for index in end..<end &+ draftedCount where self[index].stamp == stamp {
+            if self[index].form == .overwrite { latestOverwriteStamp = stamp }
             latestStamp = stamp
             if index != end { self[end] = self[index] }
             end &+= 1
         }
+        endDraft()
     }
 
     @inline(never)
-    private mutating func match(_ drafted: Range<Int>, stamp: Stamp, records: inout ByteBuffer, seed: UInt64) {
+    private mutating func match(_ stamp: Stamp, records: inout ByteBuffer, seed: UInt64) {
+        let takes = end..<end &+ draftedCount
         RecordSummary.forEach(in: records.view) { record, _ in
-            let hashes = Self.hashes(of: record.place, seed: seed)
-            for index in drafted where self[index].concerns(keyHash: hashes.key, elementHash: hashes.element) {
-                let claim = self[index]
-                guard claim.kind == .lost ? record.setsValue || !claim.needsValue : claim.isOfSameKind(as: record)
-                else { continue }
+            let cell = Self.hashes(of: record.place, seed: seed)
+            var isClaimed = false
+            // A delivery that needs no acknowledgement changes only the progress of its group.
+            let isProgress = record.place.streamName == .progress
+            for index in takes
+            where isProgress
+                ? self[index].cell.key == cell.key && self[index].form == .write
+                : record.removes && self[index].cell.overlaps(cell)
+            {
                 self[index].stamp = stamp
-                if claim.kind != .lost { RecordSummary.mark(at: record.offset, in: &records) }
+                isClaimed = true
             }
+            if record.writesValue, var claim = claim(of: record, cell) {
+                claim.stamp = stamp
+                add(claim)
+                isClaimed = true
+            }
+            if isClaimed { RecordSummary.mark(at: record.offset, in: &records) }
         }
+    }
+
+    private func claim(of record: RecordSummary, _ cell: CellHashes) -> Claim? {
+        let type = record.place.type
+        if record.place.streamName == .pending || record.place.streamName == .reclaimed {
+            return intent(for: cell).map { Claim(cell: cell, client: $0.client, kind: .taken, form: .write) }
+        }
+        guard let intent = intents.last(where: { $0.scope != .removals && $0.concerns(cell) }),
+            type != .stream || intent.scope == .key
+        else { return nil }
+        if intent.scope == .key, intent.kind == .granted, !record.setsValue {
+            return Claim(cell: cell, client: intent.client, kind: .granted, form: .firstIncrement)
+        }
+        let isOverwrite = intent.kind == .lost && record.setsValue && type != .set && type != .stream
+        return Claim(
+            cell: CellHashes(key: cell.key, element: intent.scope == .key ? 0 : cell.element), client: intent.client,
+            kind: intent.kind, form: isOverwrite ? .overwrite : .write)
     }
 
     // MARK: Frames of peers
 
-    /// Removes and returns the claims that a record contradicts: the earliest, or for a pop of all elements each of them.
-    mutating func takeClaims(against record: RecordSummary, in frame: FrameContext, seed: UInt64, faults: Faults)
-        -> [Claim]
-    {
-        let isMarked = record.isMarked || faults.contains(.ignoresClaimMarks)
-        guard isMarked || record.writesValue && frame.stamp < latestLostStamp else { return [] }
-        let hashes = Self.hashes(of: record.place, seed: seed)
+    /// Closes and returns the claims that a record contradicts: the earliest, or for a pop of all elements each of them.
+    /// `place` is the record's, or a cell that it stands for.
+    mutating func takeClaims(
+        against record: RecordSummary, at place: CellPlace, in frame: FrameContext, seed: UInt64, faults: Faults
+    ) -> [Claim] {
+        var record = record
+        if faults.contains(.ignoresClaimMarks) { record.isMarked = true }
+        guard record.isMarked || record.setsValue && frame.stamp < latestOverwriteStamp else { return [] }
+        let cell = Self.hashes(of: place, seed: seed)
         var found: [Int] = []
         for index in (start..<end).reversed() {
             let claim = self[index]
             guard claim.stamp > frame.stamp || faults.contains(.countsConflictsOnBothSides) else { break }
-            guard claim.concerns(keyHash: hashes.key, elementHash: hashes.element), claim.kind != nil,
-                claim.isOfSameKind(as: record), isMarked || claim.kind == .lost,
+            guard claim.isOpen, claim.isContradicted(by: record, of: cell),
                 frame.covers(claim.dot) || faults.contains(.ignoresTakenDots)
             else { continue }
             found.append(index)
         }
-        guard let earliest = found.last else { return [] }
-        let isWhole = record.place.part == .whole
-        if !isWhole { found = found.filter { self[$0].stamp == self[earliest].stamp } }
-        let claims = found.map { self[$0] }.sorted { ($0.kind?.rawValue ?? 0) < ($1.kind?.rawValue ?? 0) }
-        for index in found { self[index].kind = nil }
-        return isWhole ? claims : [claims[0]]
+        guard let earliest = found.last.map({ self[$0] }) else {
+            if record.isMarked, frame.stamp < forgottenStamp { uncheckedCount += 1 }
+            return []
+        }
+        if place.part != .whole { found = [found[found.count - 1]] }
+        let claims = found.map { self[$0] }
+        for index in found { self[index].isOpen = false }
+        // One lock or update may have written several cells.
+        for index in start..<end where earliest.kind != .taken && self[index].stamp == earliest.stamp {
+            if self[index].cell.key == cell.key, self[index].kind != .taken { self[index].isOpen = false }
+        }
+        return claims
+    }
+}
+
+extension CellPlace {
+    var streamName: StreamName? {
+        type == .stream && part == .element && !element.isEmpty ? StreamName(rawValue: element[0]) : nil
     }
 }
 
@@ -168,50 +305,89 @@ extension Partition {
     /// Call once the frame's records are complete.
     @inline(__always)
     public mutating func commitClaims(_ context: inout ExecutionContext) {
-        guard claims.draftedCount > 0 else { return }
+        guard claims.isDrafting else { return }
         claims.commit(draftStamp, records: &context.records, isSingleWrite: !context.drafts, seed: hashSeed)
     }
+
+    /// Call after a restart, because neither the log nor a snapshot has claims.
+    public mutating func forgetEarlierClaims() { claims.forget(upTo: latestOwnStamp) }
 
     /// Call when the client's transaction starts to run.
     public mutating func claimWatchedKeys(client: UInt64, database: Int) {
         for hash in isStandalone ? [] : watches.hashes(of: client) {
-            let keyHash = ClaimJournal.hash(ofKey: hash, database: database)
-            claims.add(.init(keyHash: keyHash, elementHash: 0, dot: .zero, client: client, kind: .lost))
+            claims.add(
+                .init(
+                    keyHash: ClaimJournal.hash(ofKey: hash, database: database), elementHash: 0, client: client,
+                    kind: .lost, scope: .key, awaitsWrite: false))
         }
     }
 }
 
 extension KeyHandle {
-    /// Claims the key or one of its elements, if the current frame writes it.
+    private var claimHash: UInt64 { ClaimJournal.hash(ofKey: hash, database: database) }
+
+    /// Whether a write of this key may be a claim.
     @inline(__always)
+    var mayBeClaimed: Bool { partition.pointee.claims.isDrafting }
+
+    /// Claims those cells of the key, or the one element, that the current frame writes. With `awaitsWrite`, that
+    /// happens only after `claimWhatWasRead`.
     public func claim(
-        _ kind: Conflict.Kind, element: ByteView? = nil, dot: Stamp = .zero, needsValue: Bool = false, by client: UInt64
+        _ scope: ClaimJournal.Intent.Scope, as kind: Conflict.Kind, element: ByteView? = nil, awaitsWrite: Bool = false,
+        by client: UInt64
     ) {
-        if isStandalone { return }
         partition.pointee.claims.add(
             .init(
-                keyHash: ClaimJournal.hash(ofKey: hash, database: database),
-                elementHash: element.map(ClaimJournal.hash(ofElement:)) ?? 0, dot: dot, client: client, kind: kind,
-                needsValue: needsValue))
+                keyHash: claimHash, elementHash: element.map(ClaimJournal.hash(ofElement:)) ?? 0, client: client,
+                kind: kind, scope: scope, awaitsWrite: awaitsWrite))
     }
+
+    public func claimWhatWasRead() { if mayBeClaimed { partition.pointee.claims.noteWrite(ofKey: claimHash) } }
+
+    /// The key that the client has created is a counter, not a lock. Returns whether a conflict was counted for it.
+    public func withdrawGrant(by client: UInt64) -> Bool {
+        partition.pointee.claims.withdrawGrant(ofKey: claimHash, by: client)
+    }
+
+    /// Returns false if the frame has no room for more.
+    @discardableResult
+    func noteTake(of element: ByteView?, _ form: ClaimJournal.Claim.Form = .removal, dot: Stamp) -> Bool {
+        let cell = ClaimJournal.CellHashes(key: claimHash, element: element.map(ClaimJournal.hash(ofElement:)) ?? 0)
+        guard let intent = partition.pointee.claims.intent(for: cell) else { return true }
+        return partition.pointee.claims.add(
+            .init(cell: cell, dot: dot, client: intent.client, kind: .taken, form: form))
+    }
+
+    /// Call before DEL.
+    @inline(never)
+    func noteTakeOfKey() {
+        guard collection == nil, partition.pointee.claims.intent(for: .init(key: claimHash, element: 0)) != nil else {
+            return
+        }
+        guard let whole = peekCollection(), whole.type != .stream else {
+            if let dot = describe()?.stamp { noteTake(of: nil, dot: dot) }
+            return
+        }
+        var position: UInt64? = 0
+        var hasRoom = true
+        for _ in 0..<Self.takenBucketsMax where hasRoom {
+            position = position.flatMap { whole.visit(from: $0) { hasRoom = whole.noteTake(of: $0) && hasRoom } }
+        }
+    }
+
+    private static let takenBucketsMax = 32
 }
 
 extension CollectionHandle {
     /// Call before the element is removed. No peer can have one that the current frame has added.
-    @inline(__always)
-    public func claim(_ element: CollectionElement, by client: UInt64) {
-        if let dot = element.stamp { key.claim(.taken, element: element.name, dot: dot, by: client) }
+    @discardableResult
+    func noteTake(of element: CollectionElement) -> Bool {
+        element.stamp.map { key.noteTake(of: element.name, dot: $0) } ?? true
     }
 
-    public func claim(named name: ByteView, by client: UInt64) {
-        if !key.isStandalone { visit(named: name) { claim($0, by: client) } }
-    }
+    @inline(never)
+    func noteTake(named name: ByteView) { if type != .stream { visit(named: name) { noteTake(of: $0) } } }
 
-    public func claim(_ places: Range<Int>, by client: UInt64) {
-        if key.isStandalone { return }
-        visit(places) {
-            claim($0, by: client)
-            return true
-        }
-    }
+    @inline(never)
+    func noteTake(of places: Range<Int>) { if type != .stream { visit(places) { noteTake(of: $0) } } }
 }

@@ -13,15 +13,29 @@ struct ConflictSearch {
             let place = record.place
             guard place.database < min(partition.pointee.databaseCount, Limits.databasesMax), !isKnownIndirectly(place)
             else { return }
-            let claims = partition.pointee.claims.takeClaims(
-                against: record, in: frame, seed: partition.pointee.hashSeed, faults: partition.pointee.faults)
-            for claim in claims {
-                guard let kind = claim.kind else { continue }
-                let hasValue = record.setsValue && place.type != .stream
-                let own = Conflict.Side(claim.stamp, hasValue ? self.value(at: place, writtenAt: claim.stamp) : nil)
-                let rival = Conflict.Side(frame.stamp, hasValue ? value : nil)
-                announce(Conflict(kind, at: place, own: own, rival: rival, client: claim.client))
+            guard place.streamName == .progress else { return compare(record, value, at: place) }
+            guard record.isMarked else { return }
+            // Deliveries without an acknowledgement: the record stands for the pending cell of the last one in each span.
+            var reader = ByteReader(value)
+            for span in GroupProgress(&reader).handedOut.spans {
+                let group = place.element.array.dropFirst().dropLast(2)
+                ([StreamName.pending.rawValue] + group + span.ids.upperBound.bytes).withView { name in
+                    var pending = place
+                    pending.element = name
+                    compare(record, value, at: pending)
+                }
             }
+        }
+    }
+
+    private func compare(_ record: RecordSummary, _ value: ByteView, at place: CellPlace) {
+        let claims = partition.pointee.claims.takeClaims(
+            against: record, at: place, in: frame, seed: partition.pointee.hashSeed, faults: partition.pointee.faults)
+        for claim in claims {
+            let hasValue = record.setsValue && place.type != .stream
+            let own = Conflict.Side(claim.stamp, hasValue ? self.value(at: place, writtenAt: claim.stamp) : nil)
+            let rival = Conflict.Side(frame.stamp, hasValue ? value : nil)
+            announce(Conflict(claim.kind, at: place, own: own, rival: rival, client: claim.client))
         }
     }
 

@@ -132,6 +132,7 @@ extension KeyHandle {
     /// DEL: removes everything observed. Returns whether the key existed.
     @discardableResult
     public func delete() -> Bool {
+        if mayBeClaimed { noteTakeOfKey() }
         let wasCollection = !partition.pointee.collections.isEmpty && deleteCollections()
         guard let position = liveEntryOrStub() else { return wasCollection }
         if drafts {

@@ -144,11 +144,11 @@ public struct GroupHandle {
         cell.withView { _ = stream.removeCell($0) }
     }
 
-    /// Call for a first delivery; see `ClaimJournal`.
-    public func claimDelivery(_ id: StreamID, by client: UInt64) {
-        if stream.cells.key.isStandalone { return }
+    /// NOACK: the delivery writes no cell of its own.
+    public func deliverAcknowledged(_ id: StreamID) {
+        guard stream.cells.key.mayBeClaimed else { return }
         StreamName.pending.prefix(name, then: id.bytes).withView {
-            stream.cells.key.claim(.taken, element: $0, by: client)
+            _ = stream.cells.key.noteTake(of: $0, .write, dot: .zero)
         }
     }
 

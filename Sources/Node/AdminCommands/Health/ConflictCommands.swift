@@ -1,4 +1,4 @@
-/// A2.CONFLICTS, and the finding that names the cure.
+/// A2.CONFLICTS, and the findings that name the cure and the claims that could not be checked.
 import A2Base
 import A2Commands
 import A2Health
@@ -18,12 +18,26 @@ let conflictCommands: [Command] = [
         tips: "nondeterministic_output", handler: conflicts)
 ]
 
-let conflictRule = FindingRule(
-    code: "conflicts", severity: .warning, isShared: true,
-    meaning:
-        "In the last hour two nodes have granted the same lock, given out the same job, or updated the same value. "
-        + "Keys in strong keyspaces and under the prefixes of conflicts-ignore do not count.",
-    nextStep: "see :conflicts, and make the keys strong with A2.KEYSPACE ADOPT", check: recentConflicts)
+let conflictRules = [
+    FindingRule(
+        code: "conflicts", severity: .warning, isShared: true,
+        meaning:
+            "In the last hour two nodes have granted the same lock, given out the same job, or updated the same value. "
+            + "Keys in strong keyspaces and under the prefixes of conflicts-ignore do not count.",
+        nextStep: "see :conflicts, and make the keys strong with A2.KEYSPACE ADOPT", check: recentConflicts),
+    FindingRule(
+        code: "conflicts-unchecked", severity: .notice,
+        meaning:
+            "In the last hour the node could not compare some locks, pops or conditional writes with those of its peers, "
+            + "because it was restarted, got a state transfer, or had too many of them during a network partition.",
+        nextStep: "check the application for jobs that ran twice; then forget this and all counted conflicts: "
+            + "a2 console @NODE A2.CONFLICTS RESET"
+    ) { facts in
+        let count = facts.node.health.conflicts.uncheckedCountOfLastHour(now: facts.node.process.steadyMilliseconds())
+        let evidence = "\(countText(count, "claim")) of locks, jobs or values may have succeeded on two nodes"
+        return count > 0 ? [Observation(evidence: evidence)] : []
+    },
+]
 
 @Sendable
 private func conflicts(_ call: inout Invocation) throws(CommandError) {
@@ -36,14 +50,16 @@ private func conflicts(_ call: inout Invocation) throws(CommandError) {
     let pooled = call.node.cluster.withLock { $0.pooledReplicas }
     call.reply.array(rows.count)
     for row in rows {
-        call.reply.map(7)
+        call.reply.map(8)
         call.reply.field("db", Int64(row.prefix.database))
         call.reply.bulk("prefix")
         call.reply.bulk(bytes: row.prefix.name)
         call.reply.field("kind", "\(row.kind)")
         call.reply.field("count", Int64(row.count))
         call.reply.field("last-hour", Int64(row.countOfLastHour(now: call.node.process.steadyMilliseconds())))
-        call.reply.field("cure", row.cure(on: call.node).map(adoptCommand) ?? "")
+        let cure = row.cure(on: call.node)
+        call.reply.field("cure", cure.map { adoptCommand($0, on: call.node) } ?? "")
+        call.reply.field("price", cure.map { price(of: $0, on: call.node) } ?? "")
         call.reply.bulk("samples")
         call.reply.array(row.samples.count)
         for sample in row.samples.reversed() { call.reply.sample(sample, pooledReplicas: pooled) }
@@ -79,20 +95,42 @@ extension ConflictLog.Row {
                 && !ignored.contains { key.starts(with: $0.utf8) }
         }
         guard kind != .overwritten, samples.contains(where: { needsCure($0.key) }) else { return nil }
-        // Keyspaces cannot overlap, so none can take a database that has another.
-        let isAlone =
-            node.health.conflicts.isSelfContained(prefix) || !map.keyspaces(inDatabase: prefix.database).isEmpty
         // The prefix comes from a client. It ends before any byte that the console and a shell would read differently.
-        let quotable = prefix.name.prefix { 32..<127 ~= $0 && !"'\\".utf8.contains($0) }
-        return KeyspaceDefinition(database: prefix.database, prefix: isAlone ? Array(quotable) : [])
+        let quotable = node.health.conflicts.protectingPrefix(for: self).prefix {
+            32..<127 ~= $0 && !"'\\".utf8.contains($0)
+        }
+        return KeyspaceDefinition(database: prefix.database, prefix: Array(quotable))
     }
 }
 
-private func adoptCommand(_ keyspace: KeyspaceDefinition) -> String {
+private func price(of keyspace: KeyspaceDefinition, on node: Node) -> String {
+    var text =
+        keyspace.prefix.isEmpty
+        ? "this takes all of database \(keyspace.database), since these keys share no prefix with those used beside them. "
+            + "Each write then waits for a quorum, and an isolated region cannot serve that database at all"
+        : "each write of these keys then waits for a quorum, and an isolated region cannot serve them"
+    if node.memberNodes.count < 3 { text += ". With two nodes, they are unavailable while either is down" }
+    if node.cluster.withLock({ $0.peers.contains { $0.isPresent && !$0.isLinked } }) {
+        text += ". All members must be up for the change"
+    }
+    if case let names = replacedNames(by: keyspace, on: node), !names.isEmpty {
+        text +=
+            ". FIRST STOP THE CLIENTS of \(names.joined(separator: ", ")): this replaces such keyspaces, and their locks "
+            + "could be granted twice until it has finished"
+    }
+    return text + ". To accept the conflicts instead, add their prefix to conflicts-ignore"
+}
+
+private func replacedNames(by keyspace: KeyspaceDefinition, on node: Node) -> [String] {
+    node.cluster.keyspaces.map.keyspaces.map(\.definition).filter(keyspace.covers).map(\.name)
+}
+
+private func adoptCommand(_ keyspace: KeyspaceDefinition, on node: Node) -> String {
     let isPlain = keyspace.prefix.isEmpty || keyspace.prefix.withView(KeyspaceDefinition.isName)
     let prefix = isPlain ? keyspace.prefix.text : "'\(keyspace.prefix.text)'"
     let name = keyspace.name.hasSuffix(":") ? String(keyspace.name.dropLast()) : keyspace.name
     return "A2.KEYSPACE ADOPT \(name) DB \(keyspace.database)" + (prefix.isEmpty ? "" : " PREFIX " + prefix)
+        + (replacedNames(by: keyspace, on: node).isEmpty ? "" : " REPLACE")
 }
 
 @Sendable
@@ -110,11 +148,13 @@ private func recentConflicts(_ facts: HealthFacts) -> [Observation] {
             let count = rows.filter { $0.row.kind == kind }.reduce(0) { $0 + $1.count }
             return count > 0 ? countText(count, noun) + rest : nil
         }
+        // A whole database would have to replace the keyspaces of narrower cures.
         let worst = rows.first { $0.cure.prefix.isEmpty } ?? rows.max { $0.count < $1.count } ?? rows[0]
         return Observation(
             evidence: "at least \(counts.joined(separator: ", ")) in the last hour; see :conflicts",
             subject: "db\(database)",
-            nextStep: "make the keys strong, so that each write waits for a quorum: a2 console "
-                + adoptCommand(worst.cure), key: worst.row.samples.last?.key)
+            nextStep: "strong keys prevent this, but \(price(of: worst.cure, on: facts.node)). "
+                + "To make them strong: a2 console \(adoptCommand(worst.cure, on: facts.node))",
+            key: worst.row.samples.last?.key)
     }
 }

@@ -10,7 +10,7 @@ let fleetRules: [FindingRule] = [
         code: "backup-behind", severity: .warning,
         meaning: "The backup store lacks the node's writes of the last 15 times backup-log-seconds, by default a "
             + "minute, or its full backup is twice as old as scheduled.",
-        nextStep: "check the store and the node's credentials, then run a2 backup run"
+        nextStep: "check the store and the node's credentials, then send a backup: a2 backup run"
     ) { facts in
         let backup = facts.backup
         guard let since = backup.sinceMilliseconds else { return [] }
@@ -30,7 +30,8 @@ let fleetRules: [FindingRule] = [
         meaning:
             "The backups of all nodes together cannot restore any time of the last minute, by default. They lack a "
             + "partition or a strong keyspace.",
-        nextStep: "a2 backup list shows whose backup ends early; start that node, or check its login to the store"
+        nextStep:
+            "start the node whose backup ends early, or check its login to the store; to see which one: a2 backup list BACKUP-TO"
     ) { facts in
         let backup = facts.backup
         return .when(
@@ -50,7 +51,7 @@ let fleetRules: [FindingRule] = [
             "Each node reads its backups back after every full one, and once a day. That check has found a missing or "
             + "damaged object, or is a day overdue.",
         nextStep:
-            "check the store; a2 backup prune --backup ID deletes a damaged backup, and a2 backup run checks again"
+            "check the store, and delete a damaged backup with a2 backup prune --backup ID; then check again: a2 backup run"
     ) { facts in
         let backup = facts.backup
         if let damage = backup.damage { return [Observation(evidence: damage)] }
@@ -63,7 +64,8 @@ let fleetRules: [FindingRule] = [
         code: .backupHeld, severity: .warning,
         meaning:
             "The node has the backup schedule of the cluster whose snapshot it was started from, and sends nothing.",
-        nextStep: "if the original is gone, run a2 backup run; in a test cluster, run a2 backup schedule off"
+        nextStep:
+            "in a test cluster, run a2 backup schedule off; if the original is gone, continue its backups: a2 backup run"
     ) { facts in .when(facts.backup.isHeld, "it was started from a snapshot, and sends no backups yet") },
     FindingRule(
         code: "restore-incomplete", severity: .critical, isShared: true,
@@ -91,7 +93,7 @@ let fleetRules: [FindingRule] = [
     FindingRule(
         code: "backup-gap", severity: .notice,
         meaning: "Within the last day, the node had to drop log that the backup store had not received.",
-        nextStep: "a2 backup list shows whether other nodes cover that time"
+        nextStep: "see whether other nodes cover that time: a2 backup list BACKUP-TO"
     ) { facts in
         guard let gap = facts.backup.gap else { return [] }
         return .when(

@@ -34,19 +34,18 @@ public struct FindingRule: Sendable {
     var isShared = false
     public let meaning: String
     /// A shell command comes last, after a colon, and its price before it; see `Finding.remedy`. @NODE stands for the
-    /// node that reports the finding, and PEER for the finding's subject.
+    /// node that reports the finding, PEER for the finding's subject, and BACKUP-TO for that option.
     public let nextStep: String
     let check: @Sendable (HealthFacts) -> [Observation]
 
     /// Within a severity, causes come before their symptoms.
     public static let all =
-        resourceRules + replicationRules + placementRules + [conflictRule] + clientRules + fleetRules
+        resourceRules + replicationRules + placementRules + conflictRules + clientRules + fleetRules
 
     func findings(_ facts: HealthFacts) -> [Finding] {
         check(facts).map { seen in
-            let usual = nextStep.split(separator: " ").map { word in
-                word == "@NODE" ? ("@" + facts.name).shellWord : word == "PEER" ? seen.subject.shellWord : String(word)
-            }
+            let names = ["@NODE": "@" + facts.name, "PEER": seen.subject, "BACKUP-TO": facts.settings.text(.backupTo)]
+            let usual = nextStep.split(separator: " ").map { names[String($0)]?.shellWord ?? String($0) }
             var finding = Finding(
                 code, seen.severity ?? severity, node: facts.name, evidence: seen.evidence,
                 nextStep: seen.nextStep ?? usual.joined(separator: " "))

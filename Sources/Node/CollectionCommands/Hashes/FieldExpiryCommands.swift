@@ -56,7 +56,7 @@ let fieldExpiryCommands: [Command] = [
         since: "7.4.0", group: "hash", complexity: "O(log N) per field, if N fields of the hash have a TTL.",
         conflict: "wins over any concurrently set TTL", handler: persist),
     Command(
-        name: "HGETDEL", arity: -5, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")],
+        name: "HGETDEL", arity: -5, flags: [.write, .fast], claims: .takes, keys: [.one("RW ACCESS DELETE")],
         arguments: "key FIELDS numfields field [field ...]",
         summary: "Reads hash fields and deletes them in one step. A missing field yields null.", since: "8.0.0",
         group: "hash",
@@ -70,7 +70,8 @@ let fieldExpiryCommands: [Command] = [
         since: "8.0.0", group: "hash", complexity: "O(log N) per field, if N fields of the hash have a TTL.",
         conflict: conflict, handler: getAndExpire),
     Command(
-        name: "HSETEX", arity: -6, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW UPDATE")],
+        name: "HSETEX", arity: -6, flags: [.write, .denyOutOfMemory, .fast], claims: .byOption(after: 0),
+        keys: [.one("RW UPDATE")],
         arguments:
             "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
         summary:
@@ -84,7 +85,8 @@ private func expiryRow(
     _ name: StaticString, _ arguments: StaticString, _ summary: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: -6, flags: [.write, .fast], keys: [.one("RW UPDATE")], arguments: arguments,
+        name: name, arity: -6, flags: [.write, .fast], claims: ClaimRule.none, keys: [.one("RW UPDATE")],
+        arguments: arguments,
         summary: summary, since: "7.4.0", group: "hash",
         complexity: "O(log N) per field, if N fields of the hash have a TTL.",
         conflict: conflict, handler: handler)
@@ -92,7 +94,7 @@ private func expiryRow(
 
 private func deadlineRow(_ name: StaticString, _ summary: StaticString, handler: @escaping Handler) -> Command {
     Command(
-        name: name, arity: -5, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
+        name: name, arity: -5, flags: [.readOnly, .fast], claims: ClaimRule.none, keys: [.one("RO ACCESS")],
         arguments: "key FIELDS numfields field [field ...]", summary: summary, since: "7.4.0", group: "hash",
         complexity: "O(1) per field.", tips: "nondeterministic_output", handler: handler)
 }

@@ -29,18 +29,19 @@ let hashCommands: [Command] = [
             call.reply.ok()
         }),
     Command(
-        name: "HSETNX", arity: 4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW INSERT")],
+        name: "HSETNX", arity: 4, flags: [.write, .denyOutOfMemory, .fast], claims: .createsCells,
+        keys: [.one("RW INSERT")],
         arguments: "key field value",
         summary: "Stores a hash field if it is missing on this node. Replies 1 if it was stored, otherwise 0.",
         since: "2.0.0", group: "hash", conflict: "may succeed in both regions; the later value wins",
         handler: setIfAbsent),
     Command(
-        name: "HGET", arity: 3, flags: [.readOnly, .guardsScriptWrites, .fast], keys: [.one("RO ACCESS")],
+        name: "HGET", arity: 3, flags: [.readOnly, .fast], claims: .readsElements, keys: [.one("RO ACCESS")],
         arguments: "key field",
         summary: "Reads one field of a hash. Replies null if the field or the key is missing.", since: "2.0.0",
         group: "hash", handler: get),
     Command(
-        name: "HMGET", arity: -3, flags: [.readOnly, .guardsScriptWrites, .fast], keys: [.one("RO ACCESS")],
+        name: "HMGET", arity: -3, flags: [.readOnly, .fast], claims: .readsElements, keys: [.one("RO ACCESS")],
         arguments: "key field [field ...]",
         summary: "Reads the named fields of a hash, in the order given. A missing field yields null.", since: "2.0.0",
         group: "hash", complexity: "O(1) per field.", handler: getSeveral),
@@ -51,7 +52,8 @@ let hashCommands: [Command] = [
         since: "2.0.0", group: "hash", complexity: "O(1) per field.",
         conflict: "a concurrently written field survives", handler: delete),
     Command(
-        name: "HEXISTS", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key field",
+        name: "HEXISTS", arity: 3, flags: [.readOnly, .fast], claims: .readsElements, keys: [.one("RO")],
+        arguments: "key field",
         summary: "Replies 1 if a hash contains the field, otherwise 0.", since: "2.0.0", group: "hash", handler: exists),
     Command(
         name: "HLEN", arity: 2, flags: [.readOnly, .fast, .relayable], keys: [.one("RO")], arguments: "key",
@@ -103,7 +105,6 @@ private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
     let hash = try call.collectionToFill(1, .hash)
     let arguments = call.arguments
     guard hash.setIfMissing(arguments[2], to: { arguments.value(3) }) else { return call.reply.integer(0) }
-    hash.key.claim(.granted, element: arguments[2], by: call.clientID)
     call.notify(.hash, "hset")
     call.reply.integer(1)
 }

@@ -35,7 +35,7 @@ let blockingCommands: [Command] = [
         summary: "Works like ZMPOP, but waits up to timeout seconds if all the sorted sets are empty; 0 means no limit."
     ),
     Command(
-        name: "BLMOVE", arity: 6, flags: [.write, .denyOutOfMemory, .blocking], keys: moveKeys,
+        name: "BLMOVE", arity: 6, flags: [.write, .denyOutOfMemory, .blocking], claims: .takes, keys: moveKeys,
         arguments: "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout",
         summary:
             "Works like LMOVE, but waits up to timeout seconds if the source is empty; 0 means no limit.",
@@ -45,7 +45,7 @@ let blockingCommands: [Command] = [
         try move(&call, from, to)
     },
     Command(
-        name: "BRPOPLPUSH", arity: 4, flags: [.write, .denyOutOfMemory, .blocking], keys: moveKeys,
+        name: "BRPOPLPUSH", arity: 4, flags: [.write, .denyOutOfMemory, .blocking], claims: .takes, keys: moveKeys,
         arguments: "source destination timeout",
         summary:
             "Works like RPOPLPUSH, but waits up to timeout seconds if the source is empty; 0 means no limit.",
@@ -59,7 +59,8 @@ private let byTurns: StaticString =
 private func popOne(_ name: StaticString, type: ValueType, end: ListEnd, summary: StaticString) -> Command {
     Command(
         name: name, arity: -3, flags: [.write, .blocking, type == .list ? [] : .fast],
-        keys: [KeySpec(1, -2, "RW ACCESS DELETE")], arguments: "key [key ...] timeout", summary: summary,
+        claims: .takes, keys: [KeySpec(1, -2, "RW ACCESS DELETE")], arguments: "key [key ...] timeout",
+        summary: summary,
         since: type == .list ? "2.0.0" : "5.0.0", group: type == .list ? "list" : "sorted-set",
         complexity: "O(K + log N) to try K keys and take one of N elements.", conflict: byTurns
     ) { (call) throws(CommandError) in
@@ -79,7 +80,7 @@ private func popSeveral(_ name: StaticString, type: ValueType, arguments: Static
 {
     Command(
         name: name, arity: -5, flags: [.write, .blocking, .movableKeys],
-        keys: [KeySpec(countedAt: 2, "RW ACCESS DELETE")],
+        claims: .takes, keys: [KeySpec(countedAt: 2, "RW ACCESS DELETE")],
         arguments: arguments, summary: summary, since: "7.0.0", group: type == .list ? "list" : "sorted-set",
         complexity: "O(K + M log N) to try K keys and take M of N elements.",
         conflict: byTurns
@@ -156,7 +157,6 @@ extension Invocation {
     fileprivate func pop(_ places: [Int], _ end: ListEnd, from source: CollectionHandle, inPairs: Bool) {
         for place in places {
             let element = source.element(at: place)
-            source.claim(element, by: clientID)
             if source.type == .list {
                 replyValue(element.value)
                 continue

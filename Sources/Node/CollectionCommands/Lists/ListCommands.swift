@@ -70,7 +70,8 @@ let listCommands: [Command] = [
             "O(P + log N) for a pivot at position P of a list of N elements.",
         conflict: "both elements are inserted at that position, in timestamp order", handler: insert),
     Command(
-        name: "LREM", arity: 4, flags: [.write], keys: [.one("RW DELETE")], arguments: "key count element",
+        name: "LREM", arity: 4, flags: [.write], claims: .removesElements, keys: [.one("RW DELETE")],
+        arguments: "key count element",
         summary:
             "Deletes list elements that equal a value: up to count from the head, from the tail if count is negative, or all if it is 0.",
         since: "1.0.0",
@@ -101,7 +102,8 @@ private func push(
 
 private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) -> Command {
     Command(
-        name: name, arity: -2, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")], arguments: "key [count]",
+        name: name, arity: -2, flags: [.write, .fast], claims: .takes, keys: [.one("RW ACCESS DELETE")],
+        arguments: "key [count]",
         summary: summary, since: "1.0.0", group: "list",
         complexity: "O(log N) per element taken, for a list of N elements.",
         conflict: "both regions may get the same element; BLPOP and BRPOP take turns"
@@ -138,7 +140,6 @@ private func pop(_ call: inout Invocation, _ end: ListEnd) throws(CommandError) 
     let place = end == .left ? 0 : list.count - 1
     let element = list.element(at: place)
     call.replyValue(element.value)
-    list.claim(element, by: call.clientID)
     list.remove(place..<place + 1)
     list.notifyPop(end)
 }
@@ -152,7 +153,6 @@ extension Invocation {
             replyValue($0)
             return true
         }
-        list.claim(places, by: clientID)
         list.remove(places)
         if count > 0 { list.notifyPop(end) }
     }
@@ -181,7 +181,6 @@ private func range(_ call: inout Invocation) throws(CommandError) {
     let start = try call.arguments.integer(2)
     let stop = try call.arguments.integer(3)
     guard let list = try call.collection(1, .list) else { return call.reply.array(0) }
-    call.session.rangeKeyHash = list.key.hash
     let places = Range(from: start, through: stop, of: list.count)
     call.reply.array(places.count)
     list.visitValues(places) {
@@ -219,9 +218,6 @@ private func remove(_ call: inout Invocation) throws(CommandError) {
     guard let list = try call.collectionToChange(1, .list) else { return call.reply.integer(0) }
     let limit = count == 0 ? Int.max : Int(clamping: count.magnitude)
     let places = list.places(of: call.arguments[3], limit: limit, reversed: count < 0).sortedInline(by: >)
-    for place in places where call.session.rangeKeyHash == list.key.hash {
-        list.claim(place..<place + 1, by: call.clientID)
-    }
     // Remove from the back, so that earlier indexes stay valid.
     for index in list.batch(places.indices) { list.remove(places[index]..<places[index] + 1) }
     if !places.isEmpty { list.notify("lrem") }

@@ -8,7 +8,7 @@ import A2RESP
 
 let listMoveCommands: [Command] = [
     Command(
-        name: "LMOVE", arity: 5, flags: [.write, .denyOutOfMemory], keys: moveKeys,
+        name: "LMOVE", arity: 5, flags: [.write, .denyOutOfMemory], claims: .takes, keys: moveKeys,
         arguments: "source destination <LEFT | RIGHT> <LEFT | RIGHT>",
         summary:
             "Transfers one element from an end of the source list to an end of the destination list, and replies with it.",
@@ -18,14 +18,15 @@ let listMoveCommands: [Command] = [
         try move(&call, from, to)
     },
     Command(
-        name: "RPOPLPUSH", arity: 3, flags: [.write, .denyOutOfMemory], keys: moveKeys,
+        name: "RPOPLPUSH", arity: 3, flags: [.write, .denyOutOfMemory], claims: .takes, keys: moveKeys,
         arguments: "source destination",
         summary:
             "Transfers the tail of the source list to the head of the destination list, like LMOVE with RIGHT LEFT.",
         since: "1.2.0", group: "list", complexity: "O(log N) for lists of up to N elements.", conflict: moveConflict
     ) { (call) throws(CommandError) in try move(&call, .right, .left) },
     Command(
-        name: "LMPOP", arity: -4, flags: [.write, .movableKeys], keys: [KeySpec(countedAt: 1, "RW ACCESS DELETE")],
+        name: "LMPOP", arity: -4, flags: [.write, .movableKeys], claims: .takes,
+        keys: [KeySpec(countedAt: 1, "RW ACCESS DELETE")],
         arguments: "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
         summary:
             "Takes up to count elements from the first non-empty list among the keys, and replies with that key and the elements.",
@@ -62,7 +63,6 @@ extension Invocation {
         if case .wrongType = key(2).peekCollection(.list) { throw .wrongType }
         let element = source.element(at: place)
         replyValue(element.value)
-        source.claim(element, by: clientID)
         var value = ByteBuffer(capacity: 64)
         element.withBytes { value.append($0) }
         // Push first, so that a peer that has applied half of the move sees the element in both lists, not neither.

@@ -26,17 +26,18 @@ let setCommands: [Command] = [
         conflict: "a concurrently added member survives", handler: remove),
     Command(
         name: "SMOVE", arity: 4, flags: [.write, .fast],
-        keys: [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "RW INSERT")],
+        claims: .takes, keys: [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "RW INSERT")],
         arguments: "source destination member",
         summary: "Transfers one member between two sets. Replies 0 and changes nothing if the source lacks it.",
         since: "1.0.0",
         group: "set", conflict: "two regions that move one member to two sets leave it in both", handler: move),
     Command(
-        name: "SISMEMBER", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key member",
+        name: "SISMEMBER", arity: 3, flags: [.readOnly, .fast], claims: .readsElements, keys: [.one("RO")],
+        arguments: "key member",
         summary: "Replies 1 if a set contains the member, otherwise 0.", since: "1.0.0", group: "set", handler: isMember
     ),
     Command(
-        name: "SMISMEMBER", arity: -3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
+        name: "SMISMEMBER", arity: -3, flags: [.readOnly, .fast], claims: .readsElements, keys: [.one("RO ACCESS")],
         arguments: "key member [member ...]",
         summary: "Replies with 1 or 0 for each given member, according to whether the set contains it.",
         since: "6.2.0", group: "set",
@@ -76,7 +77,6 @@ private func move(_ call: inout Invocation) throws(CommandError) {
     let member = source.element(call.arguments[3])
     if call.arguments[1] == call.arguments[2] { return call.reply.integer(member.exists ? 1 : 0) }
     guard member.exists else { return call.reply.integer(0) }
-    source.claim(named: call.arguments[3], by: call.clientID)
     // Add first, so that a peer that has applied half of the move sees the member in both sets, not neither.
     let isNew = try call.collectionToFill(2, .set).add(call.arguments[3])
     _ = source.remove(call.arguments[3])

@@ -8,7 +8,8 @@ import A2RESP
 
 let setRandomCommands: [Command] = [
     Command(
-        name: "SPOP", arity: -2, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")], arguments: "key [count]",
+        name: "SPOP", arity: -2, flags: [.write, .fast], claims: .takes, keys: [.one("RW ACCESS DELETE")],
+        arguments: "key [count]",
         summary:
             "Takes randomly chosen members out of a set and replies with them: one, or up to count.",
         since: "1.0.0", group: "set",
@@ -35,7 +36,6 @@ private func pop(_ call: inout Invocation) throws(CommandError) {
     var popped = NameList()
     set.randomElements(wanted) { element in
         popped.append(element.name)
-        set.claim(element, by: call.clientID)
     }
     call.reply.set(popped.count)
     var names = ByteReader(popped.view)
@@ -53,7 +53,6 @@ private func popOne(_ call: inout Invocation) throws(CommandError) {
         return call.reply.null()
     }
     call.reply.bulk(element.name)
-    set.claim(element, by: call.clientID)
     set.remove(element)
     set.notify("spop")
 }

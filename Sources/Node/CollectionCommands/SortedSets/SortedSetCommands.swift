@@ -31,7 +31,7 @@ let sortedSetCommands: [Command] = [
             "increments add up to 17 decimal places, also on top of a concurrent ZADD; an increment and a sum that are both below 1e-6, or a sum above 9e18, may merge like a ZADD",
         handler: increment),
     Command(
-        name: "ZREM", arity: -3, flags: [.write, .fast], keys: [.one("RW DELETE")],
+        name: "ZREM", arity: -3, flags: [.write, .fast], claims: .removesElements, keys: [.one("RW DELETE")],
         arguments: "key member [member ...]",
         summary:
             "Takes members out of a sorted set and replies with how many were present. An empty sorted set ceases to exist.",
@@ -45,12 +45,13 @@ let sortedSetCommands: [Command] = [
         summary: "Reports the size of a sorted set, or 0 for a missing key.", since: "1.2.0", group: "sorted-set",
         handler: count),
     Command(
-        name: "ZSCORE", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key member",
+        name: "ZSCORE", arity: 3, flags: [.readOnly, .fast], claims: .readsElements, keys: [.one("RO ACCESS")],
+        arguments: "key member",
         summary: "Looks up one member's score. Replies null if the sorted set lacks the member.", since: "1.2.0",
         group: "sorted-set",
         handler: score),
     Command(
-        name: "ZMSCORE", arity: -3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
+        name: "ZMSCORE", arity: -3, flags: [.readOnly, .fast], claims: .readsElements, keys: [.one("RO ACCESS")],
         arguments: "key member [member ...]",
         summary: "Looks up the scores of several members, in the order given. A missing member yields null.",
         since: "6.2.0", group: "sorted-set", complexity: "O(1) per member.",
@@ -192,9 +193,6 @@ private func increment(_ call: inout Invocation) throws(CommandError) {
 private func remove(_ call: inout Invocation) throws(CommandError) {
     guard let members = try call.collectionToChange(1, .sortedSet) else {
         return call.reply.integer(0)
-    }
-    for index in 2..<call.arguments.count where call.session.rangeKeyHash == members.key.hash {
-        members.claim(named: call.arguments[index], by: call.clientID)
     }
     var removed = 0
     for index in members.batch(2..<call.arguments.count) where members.remove(call.arguments[index]) { removed += 1 }

@@ -16,7 +16,8 @@ let sortedSetPopCommands: [Command] = [
         "Takes one member, or up to count, from the high end of a sorted set, and replies with names and scores.",
         .right),
     Command(
-        name: "ZMPOP", arity: -4, flags: [.write, .movableKeys], keys: [KeySpec(countedAt: 1, "RW ACCESS DELETE")],
+        name: "ZMPOP", arity: -4, flags: [.write, .movableKeys], claims: .takes,
+        keys: [KeySpec(countedAt: 1, "RW ACCESS DELETE")],
         arguments: "numkeys key [key ...] <MIN | MAX> [COUNT count]",
         summary:
             "Takes up to count members from one end of the first non-empty sorted set among the keys, and replies with that key and the members.",
@@ -37,7 +38,8 @@ private let popConflict: StaticString = "both regions may get the same member; B
 
 private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) -> Command {
     Command(
-        name: name, arity: -2, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")], arguments: "key [count]",
+        name: name, arity: -2, flags: [.write, .fast], claims: .takes, keys: [.one("RW ACCESS DELETE")],
+        arguments: "key [count]",
         summary: summary, since: "5.0.0", group: "sorted-set",
         complexity:
             "O(log N) per member taken, for a sorted set of N members.",
@@ -52,7 +54,6 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
         // One member is a flat pair in either protocol.
         if wanted == nil { call.reply.array(2) } else { call.reply.beginMembers(places.count, withScores: true) }
         members.visit(places, reversed: end == .right) { member in
-            members.claim(member, by: call.clientID)
             if wanted == nil {
                 call.reply.bulk(member.name)
                 call.reply.double(member.score)
@@ -87,7 +88,6 @@ private func popFirst(_ call: inout Invocation) throws(CommandError) {
         call.reply.bulk(call.arguments[index])
         call.reply.array(places.count)
         members.visit(places, reversed: !isLowest) { member in
-            members.claim(member, by: call.clientID)
             call.reply.array(2)
             call.reply.bulk(member.name)
             call.reply.double(member.score)

@@ -114,7 +114,6 @@ private func removal(
 
 private func reply(_ call: inout Invocation, _ request: RangeRequest) throws(CommandError) {
     guard let members = try call.collection(request.source, .sortedSet) else { return call.reply.array(0) }
-    call.session.rangeKeyHash = members.key.hash
     let places = request.places(in: members)
     call.reply.beginMembers(places.count, withScores: request.withScores)
     members.visit(places, reversed: request.reversed) { member in

@@ -26,7 +26,7 @@ let pendingCommands: [Command] = [
             "O(log N + P) to examine P pending entries in a stream of N entries. The totals examine all of them.",
         handler: pending),
     streamRow(
-        "XCLAIM", arity: -6, flags: [.write, .fast], key: .one("RW UPDATE"),
+        "XCLAIM", arity: -6, flags: [.write, .fast], claims: .takes, key: .one("RW UPDATE"),
         arguments:
             "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
         summary:
@@ -34,7 +34,7 @@ let pendingCommands: [Command] = [
         complexity: "O(W log N) per ID, for a stream of N entries written by W nodes.",
         conflict: "both consumers get the entry, and the later claim owns it", handler: claim),
     streamRow(
-        "XAUTOCLAIM", arity: -6, flags: [.write, .fast], key: .one("RW DELETE"),
+        "XAUTOCLAIM", arity: -6, flags: [.write, .fast], claims: .takes, key: .one("RW DELETE"),
         arguments: "key group consumer min-idle-time start [COUNT count] [JUSTID]",
         summary:
             "Scans a group's pending entries from an ID, reassigns the idle ones to a consumer, and replies with a cursor to continue from.",

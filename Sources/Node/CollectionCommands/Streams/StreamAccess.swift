@@ -7,12 +7,14 @@ import A2NodeState
 import A2RESP
 
 func streamRow(
-    _ name: StaticString, arity: Int, flags: CommandFlags, key: KeySpec, arguments: StaticString,
+    _ name: StaticString, arity: Int, flags: CommandFlags, claims: ClaimRule? = nil, key: KeySpec,
+    arguments: StaticString,
     summary: StaticString, complexity: StaticString, since: StaticString = "5.0.0", conflict: StaticString = "",
     handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: arity, flags: flags, keys: [key], arguments: arguments, summary: summary, since: since,
+        name: name, arity: arity, flags: flags, claims: claims, keys: [key], arguments: arguments, summary: summary,
+        since: since,
         group: "stream", complexity: complexity, conflict: conflict,
         handler: handler)
 }

@@ -18,7 +18,7 @@ let streamReadCommands: [Command] = [
         handler: read),
     streamRow(
         "XREADGROUP", arity: -7, flags: [.write, .blocking, .blocksByOption, .movableKeys],
-        key: KeySpec(streamsFrom: 4, "RO ACCESS"),
+        claims: .takes, key: KeySpec(streamsFrom: 4, "RO ACCESS"),
         arguments:
             "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]",
         summary:
@@ -223,9 +223,12 @@ extension Invocation {
         for entry in offer.entries { show(entry, nil) }
         for (entry, former) in idle { group.redeliver(entry.id, fresh.following(former)) }
         if !offer.entries.isEmpty { group.keep(offer.progress) }
-        for entry in offer.entries where !request.skipsAcknowledging {
-            group.claimDelivery(entry.id, by: clientID)
-            group.deliver(entry.id, fresh)
+        for entry in offer.entries {
+            if request.skipsAcknowledging {
+                group.deliverAcknowledged(entry.id)
+            } else {
+                group.deliver(entry.id, fresh)
+            }
         }
         return true
     }

@@ -25,8 +25,8 @@ public struct Invocation: ~Copyable {
     /// Set when the command is rerun for a blocked client.
     public var serving: UnsafeMutablePointer<Serving>?
     /// The hash of the first key, if the executor has already computed it.
-    @usableFromInline let firstKeyHash: UInt64
-    @usableFromInline let firstKeyPartition: Int
+    public let firstKeyHash: UInt64
+    public let firstKeyPartition: Int
 
     @inline(always)
     public init(

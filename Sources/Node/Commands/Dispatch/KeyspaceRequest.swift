@@ -9,6 +9,8 @@ import Synchronization
 
 public enum KeyspaceRequest: Sendable {
     case create(KeyspaceDefinition)
+    /// An adoption that releases the keyspaces which it covers.
+    case replace(KeyspaceDefinition)
     case change(KeyspaceID, KeyspaceChange)
     case recover(KeyspaceID)
     case release(KeyspaceID, pauseMilliseconds: Int)

@@ -19,14 +19,15 @@ public struct Command: Sendable {
 
     public init(
         name: StaticString, arity: Int, impact: CommandImpact? = nil, flags: CommandFlags = [],
-        reach: CommandReach? = nil, spread: SpreadRule? = nil,
+        reach: CommandReach? = nil, spread: SpreadRule? = nil, claims: ClaimRule? = nil,
         keys: [KeySpec] = [], arguments: StaticString = "",
         summary: StaticString, since: StaticString, group: StaticString, complexity: StaticString = "O(1)",
         conflict: StaticString = "", categories: StaticString = "", tips: StaticString = "",
         subcommands: [Command] = [], handler: @escaping Handler = unknownSubcommand
     ) {
         spec = CommandSpec(
-            name: name, arity: arity, impact: impact, flags: flags, reach: reach, spread: spread, keys: keys,
+            name: name, arity: arity, impact: impact, flags: flags, reach: reach, spread: spread, claims: claims,
+            keys: keys,
             arguments: arguments,
             summary: summary, since: since,
             group: group, complexity: complexity, conflict: conflict, categories: categories, tips: tips,

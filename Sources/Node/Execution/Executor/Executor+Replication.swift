@@ -21,7 +21,9 @@ extension Executor {
     public mutating func startCounting(_ partition: Int) {
         locking.acquire(partition)
         defer { locking.release(partition) }
-        guard partitions[partition].pointee.isStandalone else { return }
+        guard partitions[partition].pointee.isStandalone else {
+            return partitions[partition].pointee.forgetEarlierClaims()
+        }
         partitions[partition].pointee.startCounting()
         enter(.startsCounting(partition: partition))
         // A replay would bring the expired values back, and a peer that never saw them would not remove them.

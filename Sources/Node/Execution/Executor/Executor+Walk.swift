@@ -57,7 +57,9 @@ extension Executor {
         let compacts = !sweeps && partitions[index].pointee.compact(stepsMax: bucketsMax)
         node.memory.report(partitions[index])
         node.memory.reportArena(partitions[index])
-        node.health.conflicts.noteUnchecked(exchange(&partitions[index].pointee.claims.uncheckedCount, with: 0))
+        if case let count = exchange(&partitions[index].pointee.claims.uncheckedCount, with: 0), count > 0 {
+            node.health.conflicts.noteUnchecked(count, now: node.process.steadyMilliseconds())
+        }
         partitions[index].pointee.sampleDeadlines(nowMilliseconds: context.pointee.nowMilliseconds)
         let hasMore = sweeps || drops || moves || frees || indexes || compacts
         if !hasMore {

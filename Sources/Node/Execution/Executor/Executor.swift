@@ -209,6 +209,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     /// Runs the handler, counts it, and turns what it throws into the error reply.
     @inline(__always)
     mutating func invoke(_ call: inout Invocation) {
+        call.claimCells()
         do {
             try call.command.handler(&call)
         } catch {
@@ -268,7 +269,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             call.command, arguments: call.arguments, database: call.session.database, partitions: node.partitions,
             pace: &samplePace)
         if !call.command.pointee.hasSingleKey {
-            node.health.conflicts.notePrefixes(call.command, call.arguments, call.session)
+            node.health.conflicts.noteKeys(call.command, call.arguments, call.session)
         }
     }
 }

@@ -112,6 +112,7 @@ extension Executor {
                     arguments: arguments, command: command, reply: reply, session: session, context: context,
                     partitions: partitions, node: node)
                 call.serving = serving
+                call.claimCells()
                 do throws(CommandError) { try command.handler(&call) } catch {
                     if call.claim() { fail(&call, error) }
                 }

@@ -197,12 +197,6 @@ extension Executor {
             return false
         }
         monitoredCalls?.append((caller.session.pointee.database, arguments.words))
-        if command.pointee.flags.contains(.guardsScriptWrites) {
-            Invocation(
-                arguments: arguments, command: command, reply: reply, session: caller.session, context: context,
-                partitions: partitions, node: node
-            ).claimReadCells()
-        }
         if call(command, arguments, reply: reply, session: caller.session, scriptTicksAtStart: caller.ticksAtStart)
             != nil
         {

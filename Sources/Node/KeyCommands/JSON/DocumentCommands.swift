@@ -15,7 +15,8 @@ private let writeCost: StaticString = "O(N) for the N values that the path visit
 
 let documentCommands: [Command] = [
     Command(
-        name: "JSON.SET", arity: -4, flags: [.write, .denyOutOfMemory], keys: [.one("RW ACCESS UPDATE")],
+        name: "JSON.SET", arity: -4, flags: [.write, .denyOutOfMemory], claims: .byOption(after: 2),
+        keys: [.one("RW ACCESS UPDATE")],
         arguments: "key path value [NX | XX]",
         summary:
             "Stores a JSON value as a document, at each match of a path, or as a new member of an object. The key keeps its TTL.",

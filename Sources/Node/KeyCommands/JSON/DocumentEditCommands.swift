@@ -47,7 +47,7 @@ let documentEditCommands: [Command] = [
         conflict: insertConflict,
         handler: insert),
     Command(
-        name: "JSON.ARRPOP", arity: -2, flags: [.write], keys: [.one("RW ACCESS DELETE")],
+        name: "JSON.ARRPOP", arity: -2, flags: [.write], claims: .takes, keys: [.one("RW ACCESS DELETE")],
         arguments: "key [path [index]]",
         summary: "Takes the element at an index, by default the last, out of each matching array and replies with it.",
         since: "8.0.0", group: "json", complexity: editCost, conflict: removeConflict, handler: pop),

@@ -63,7 +63,8 @@ private func expiryRow(
     handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: -3, flags: [.write, .fast], keys: [.one("RW UPDATE")], arguments: arguments,
+        name: name, arity: -3, flags: [.write, .fast], claims: ClaimRule.none, keys: [.one("RW UPDATE")],
+        arguments: arguments,
         summary: summary, since: since, group: "generic",
         conflict: "the later expiry time wins, and PERSIST wins over any TTL; conditions are checked on this node only",
         handler: handler)
@@ -73,7 +74,8 @@ private func deadlineRow(
     _ name: StaticString, _ summary: StaticString, since: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: 2, flags: [.readOnly, .fast, .relayable, .ignoresValues], keys: [.one("RO ACCESS")],
+        name: name, arity: 2, flags: [.readOnly, .fast, .relayable, .ignoresValues], claims: ClaimRule.none,
+        keys: [.one("RO ACCESS")],
         arguments: "key",
         summary: summary, since: since, group: "generic", handler: handler)
 }

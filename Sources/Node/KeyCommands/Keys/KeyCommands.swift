@@ -40,9 +40,9 @@ let keyCommands: [Command] = [
         conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
-        name: "EXISTS", arity: -2, flags: [.readOnly, .guardsScriptWrites, .fast, .relayable, .ignoresValues],
+        name: "EXISTS", arity: -2, flags: [.readOnly, .fast, .relayable, .ignoresValues],
         spread: .split(.sum, step: 1),
-        keys: [KeySpec(1, -1, "RO")],
+        claims: .readsPresence, keys: [KeySpec(1, -1, "RO")],
         arguments: "key [key ...]",
         summary: "Counts how many of the given keys are present. A key that is named twice counts twice.",
         since: "1.0.0",
@@ -74,7 +74,8 @@ let keyCommands: [Command] = [
         handler: rename),
     Command(
         name: "RENAMENX", arity: 3, flags: [.write, .copiesElements, .fast],
-        keys: [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "OW INSERT")], arguments: "key newkey",
+        claims: .createsKey, keys: [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "OW INSERT")],
+        arguments: "key newkey",
         summary: "Works like RENAME if the new key is missing on this node. Otherwise changes nothing and replies 0.",
         since: "1.0.0", group: "generic",
         complexity:

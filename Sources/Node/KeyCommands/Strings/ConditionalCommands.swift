@@ -15,13 +15,14 @@ let conditionalCommands: [Command] = [
         summary: "Reports the 64-bit XXH3 hash of a string in hexadecimal, for the conditions IFDEQ and IFDNE.",
         since: "8.4.0", group: "string", complexity: "O(N) for a string of N bytes.", handler: digest),
     Command(
-        name: "DELEX", arity: -2, flags: [.write, .fast], keys: [.one("RW DELETE")],
+        name: "DELEX", arity: -2, flags: [.write, .fast], claims: .byOption(after: 0), keys: [.one("RW DELETE")],
         arguments: "key [IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest]",
         summary: "Deletes a key if its string, or the digest of it, is equal or unequal to the given one.",
         since: "8.4.0", group: "string", complexity: "O(N) for a string of N bytes.", conflict: deleteConflict,
         handler: deleteIf),
     Command(
-        name: "DELIFEQ", arity: 3, flags: [.write, .fast], keys: [.one("RM DELETE")], arguments: "key value",
+        name: "DELIFEQ", arity: 3, flags: [.write, .fast], claims: .replaces, keys: [.one("RM DELETE")],
+        arguments: "key value",
         summary: "Deletes a key if it holds the given string, like DELEX with IFEQ.", since: "9.0.0",
         group: "string", complexity: "O(N) for a string of N bytes.", conflict: deleteConflict
     ) { (call) throws(CommandError) in try delete(&call, if: ValueCondition(.equal, operand: call.arguments[2])) },
@@ -103,6 +104,5 @@ private func deleteIf(_ call: inout Invocation) throws(CommandError) {
 private func delete(_ call: inout Invocation, if condition: ValueCondition) throws(CommandError) {
     let key = call.key(1)
     guard try condition.holds(for: key), key.deleteAndNotify() else { return call.reply.integer(0) }
-    key.claim(.lost, by: call.clientID)
     call.reply.integer(1)
 }

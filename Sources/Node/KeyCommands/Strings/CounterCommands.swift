@@ -10,25 +10,29 @@ private let incrementConflict: StaticString =
 
 let counterCommands: [Command] = [
     Command(
-        name: "INCR", arity: 2, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
+        name: "INCR", arity: 2, flags: [.write, .denyOutOfMemory, .fast], claims: .increments,
+        keys: [.one("RW ACCESS UPDATE")],
         arguments: "key",
         summary:
             "Adds 1 to a 64-bit counter and replies with the result. A missing key counts as 0. On a rate quota, takes one token.",
         since: "1.0.0", group: "string", conflict: incrementConflict, handler: increment),
     Command(
-        name: "DECR", arity: 2, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
+        name: "DECR", arity: 2, flags: [.write, .denyOutOfMemory, .fast], claims: .increments,
+        keys: [.one("RW ACCESS UPDATE")],
         arguments: "key",
         summary:
             "Subtracts 1 from a 64-bit counter and replies with the result. A missing key counts as 0. On a budget quota, takes one token.",
         since: "1.0.0", group: "string", conflict: incrementConflict, handler: decrement),
     Command(
-        name: "INCRBY", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
+        name: "INCRBY", arity: 3, flags: [.write, .denyOutOfMemory, .fast], claims: .increments,
+        keys: [.one("RW ACCESS UPDATE")],
         arguments: "key increment",
         summary:
             "Adds a signed amount to a 64-bit counter and replies with the result. Fails on overflow.",
         since: "1.0.0", group: "string", conflict: incrementConflict, handler: incrementBy),
     Command(
-        name: "DECRBY", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
+        name: "DECRBY", arity: 3, flags: [.write, .denyOutOfMemory, .fast], claims: .increments,
+        keys: [.one("RW ACCESS UPDATE")],
         arguments: "key decrement",
         summary:
             "Subtracts a signed amount from a 64-bit counter and replies with the result. Fails on overflow.",

@@ -7,7 +7,7 @@ import A2RESP
 
 let multiStringCommands: [Command] = [
     Command(
-        name: "MGET", arity: -2, flags: [.readOnly, .guardsScriptWrites, .fast], spread: .split(.values, step: 1),
+        name: "MGET", arity: -2, flags: [.readOnly, .fast], spread: .split(.values, step: 1),
         keys: [KeySpec(1, -1, "RO ACCESS")],
         arguments: "key [key ...]",
         summary:
@@ -25,7 +25,7 @@ let multiStringCommands: [Command] = [
         tips: "request_policy:multi_shard response_policy:all_succeeded", handler: setMany),
     Command(
         name: "MSETNX", arity: -3, flags: [.write, .denyOutOfMemory, .ignoresValues],
-        keys: [KeySpec(1, -1, step: 2, "OW INSERT")],
+        claims: .createsCells, keys: [KeySpec(1, -1, step: 2, "OW INSERT")],
         arguments: "key value [key value ...]",
         summary:
             "Stores several strings if every one of the keys is missing on this node. Otherwise stores nothing and replies 0.",
@@ -34,7 +34,7 @@ let multiStringCommands: [Command] = [
         tips: "request_policy:multi_shard response_policy:agg_min", handler: setManyIfAbsent),
     Command(
         name: "MSETEX", arity: -4, flags: [.write, .denyOutOfMemory, .movableKeys],
-        keys: [KeySpec(countedAt: 1, step: 2, "OW UPDATE")],
+        claims: .byOption(after: 1), keys: [KeySpec(countedAt: 1, step: 2, "OW UPDATE")],
         arguments:
             "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         summary: "Stores several strings with one TTL. NX requires that none of the keys exists, XX that all do.",
@@ -70,7 +70,6 @@ private func setManyIfAbsent(_ call: inout Invocation) throws(CommandError) {
         call.reply.integer(0)
         return
     }
-    for index in stride(from: 1, to: call.arguments.count, by: 2) { call.key(index).claim(.granted, by: call.clientID) }
     setAll(call)
     call.reply.integer(1)
 }

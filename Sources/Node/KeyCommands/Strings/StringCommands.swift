@@ -7,14 +7,14 @@ import A2RESP
 
 let stringCommands: [Command] = [
     Command(
-        name: "GET", arity: 2, flags: [.readOnly, .guardsScriptWrites, .fast], keys: [.one("RO ACCESS")],
+        name: "GET", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
         arguments: "key",
         summary:
             "Reads a string. Replies null if the key is missing, and with the remaining tokens if the key is a quota.",
         since: "1.0.0", group: "string", handler: get),
     Command(
         name: "SET", arity: -3, flags: [.write, .denyOutOfMemory, .ignoresValues],
-        keys: [.one("RW ACCESS UPDATE VARIABLE_FLAGS")],
+        claims: .byOption(after: 1), keys: [.one("RW ACCESS UPDATE VARIABLE_FLAGS")],
         arguments:
             "key value [NX | XX | IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         summary:
@@ -24,7 +24,8 @@ let stringCommands: [Command] = [
             "the later SET wins; concurrent increments are added to it; with a condition, two regions may both succeed within the replication lag or during a network partition",
         handler: set),
     Command(
-        name: "SETNX", arity: 3, flags: [.write, .denyOutOfMemory, .fast, .ignoresValues], keys: [.one("OW INSERT")],
+        name: "SETNX", arity: 3, flags: [.write, .denyOutOfMemory, .fast, .ignoresValues], claims: .createsCells,
+        keys: [.one("OW INSERT")],
         arguments: "key value",
         summary: "Stores a string if the key is missing on this node. Replies 1 if it was stored, otherwise 0.",
         since: "1.0.0", group: "string", conflict: "may succeed in both regions; the later value wins",
@@ -43,12 +44,14 @@ let stringCommands: [Command] = [
         since: "2.6.0", group: "string", conflict: "merges like SET; the TTL belongs to the value",
         handler: setExpiringMilliseconds),
     Command(
-        name: "GETSET", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
+        name: "GETSET", arity: 3, flags: [.write, .denyOutOfMemory, .fast], claims: .replaces,
+        keys: [.one("RW ACCESS UPDATE")],
         arguments: "key value",
         summary: "Replaces a string, clears its TTL, and replies with the old value or null.", since: "1.0.0",
         group: "string", conflict: "merges like SET; both regions may get the same previous value", handler: getSet),
     Command(
-        name: "GETDEL", arity: 2, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")], arguments: "key",
+        name: "GETDEL", arity: 2, flags: [.write, .fast], claims: .takes, keys: [.one("RW ACCESS DELETE")],
+        arguments: "key",
         summary: "Reads a string and deletes its key in one step.", since: "6.2.0", group: "string",
         conflict: "both regions may get the value; a concurrent write survives", handler: getDelete),
     Command(
@@ -96,11 +99,6 @@ private func setWithOptions(_ call: inout Invocation) throws(CommandError) {
     guard holds else {
         if !options.repliesPrevious { call.reply.null() }
         return
-    }
-    switch options.condition {
-    case .ifAbsent: key.claim(.granted, by: call.clientID)
-    case .ifValue: key.claim(.lost, by: call.clientID)
-    case .always, .ifPresent: break
     }
     call.set(key, toArgument: 2, deadline: change)
     if !options.repliesPrevious { call.reply.ok() }
@@ -181,7 +179,6 @@ private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
         return
     }
     key.set(call.arguments.value(2))
-    key.claim(.granted, by: call.clientID)
     key.notify(.string, "set")
     call.reply.integer(1)
 }
@@ -218,7 +215,6 @@ private func getSet(_ call: inout Invocation) throws(CommandError) {
 private func getDelete(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     try call.replyValue(key, key.read())
-    if !key.isStandalone, let dot = key.describe()?.stamp { key.claim(.taken, dot: dot, by: call.clientID) }
     key.deleteAndNotify()
 }
 

@@ -1,30 +1,42 @@
-/// The conflicts that this node has counted, by key prefix, and the prefixes whose keys clients use together with others.
+/// The conflicts that this node has counted, by family of keys, and the keys that clients use together.
 /// All times are monotonic milliseconds.
 import A2Base
 import A2Keyspace
-import Synchronization
 
 public final class ConflictLog: Sendable {
     public struct Row: Sendable {
-        /// The key up to the first colon after a letter, else the whole key, or `*` once there are too many rows.
+        /// See `WorkloadSummary.family`. It is `*` once there are too many rows.
         public let prefix: WaitedKey
         public let kind: Conflict.Kind
         public fileprivate(set) var count = 0
         /// The newest comes last.
         public fileprivate(set) var samples: [Conflict] = []
-        fileprivate var minutes: [(minute: Int64, count: Int)] = []
+        /// The bytes with which all keys of its conflicts begin.
+        fileprivate var commonPrefix: [UInt8] = []
+        fileprivate var recent = HourlyCount()
 
-        public func countOfLastHour(now: Int64) -> Int {
-            minutes.reduce(0) { $0 + ($1.minute > now / 60_000 - 60 ? $1.count : 0) }
-        }
+        public func countOfLastHour(now: Int64) -> Int { recent.sum(now: now) }
 
-        fileprivate mutating func add(_ conflict: Conflict, minute: Int64) {
+        fileprivate mutating func add(_ conflict: Conflict, now: Int64) {
+            commonPrefix = count == 0 ? conflict.key : WorkloadSummary.commonPrefix([commonPrefix, conflict.key])
             count += 1
             if samples.count == 4 { samples.removeFirst() }
             samples.append(conflict)
-            if minutes.last?.minute != minute { minutes = minutes.suffix(59) + [(minute, 0)] }
-            minutes[minutes.count - 1].count += 1
+            recent.add(1, now: now)
         }
+    }
+
+    fileprivate struct HourlyCount: Sendable {
+        private var minutes: [(minute: Int64, count: Int)] = []
+
+        func sum(now: Int64) -> Int { minutes.reduce(0) { $0 + ($1.minute > now / 60_000 - 60 ? $1.count : 0) } }
+
+        mutating func add(_ count: Int, now: Int64) {
+            if minutes.last?.minute != now / 60_000 { minutes = minutes.suffix(59) + [(now / 60_000, 0)] }
+            minutes[minutes.count - 1].count += count
+        }
+
+        mutating func removeLast() { if let last = minutes.indices.last { minutes[last].count -= 1 } }
     }
 
     private struct RowKey: Hashable {
@@ -33,67 +45,89 @@ public final class ConflictLog: Sendable {
     }
 
     private let table = Guarded<[RowKey: Row]>([:])
-    private let mixedPrefixes = Guarded<Set<WaitedKey>>([])
-    private let unchecked = Atomic(0)
+    private let groups = Guarded(WorkloadSummary())
+    private let unchecked = Guarded((total: 0, recent: HourlyCount()))
 
     private static let rowsMax = 256
-    private static let mixedPrefixesMax = 1024
+    private static let groupKeysMax = 32
 
     public var rows: [Row] {
         table.withLock { Array($0.values) }.sorted { ($0.prefix, $0.kind.rawValue) < ($1.prefix, $1.kind.rawValue) }
     }
 
     /// See `ClaimJournal.uncheckedCount`.
-    public var uncheckedCount: Int { unchecked.load(ordering: .relaxed) }
+    public var uncheckedCount: Int { unchecked.withLock { $0.total } }
 
-    public func noteUnchecked(_ count: Int) { if count > 0 { unchecked.add(count, ordering: .relaxed) } }
+    public func uncheckedCountOfLastHour(now: Int64) -> Int { unchecked.withLock { $0.recent.sum(now: now) } }
 
-    public func removeAll() { table.withLock { $0 = [:] } }
+    public func noteUnchecked(_ count: Int, now: Int64) {
+        unchecked.withLock {
+            $0.total += count
+            $0.recent.add(count, now: now)
+        }
+    }
+
+    public func removeAll() {
+        table.withLock { $0 = [:] }
+        unchecked.withLock { $0.recent = HourlyCount() }
+    }
 
     public func add(_ conflict: Conflict, now: Int64) {
         func key(_ prefix: [UInt8]) -> RowKey {
             RowKey(prefix: WaitedKey(database: conflict.database, name: prefix), kind: conflict.kind)
         }
-        let own = key(conflict.key.withView { Self.prefix(of: $0)?.array } ?? conflict.key)
+        let own = key(WorkloadSummary.family(of: conflict.key))
         table.withLock { table in
             // Overwrites are common, and must leave room for the kinds that need a cure.
             let hasRoom = table.count < (conflict.kind == .overwritten ? Self.rowsMax / 2 : Self.rowsMax)
             let key = hasRoom || table[own] != nil ? own : key([UInt8(ascii: "*")])
-            table[key, default: Row(prefix: key.prefix, kind: key.kind)].add(conflict, minute: now / 60_000)
+            table[key, default: Row(prefix: key.prefix, kind: key.kind)].add(conflict, now: now)
         }
     }
 
-    static func prefix(of key: ByteView) -> ByteView? {
-        let start = key.raw.prefix(200).drop { $0 < 128 && !(97...122 ~= asciiLowercased($0)) }
-        return start.firstIndex(of: UInt8(ascii: ":")).map { key.slice(0, $0 + 1) }
+    /// Takes back a conflict that has been counted a moment ago, because the key has turned out to be a counter.
+    public func withdrawGrant(of key: ByteView, database: Int) {
+        let name = key.array
+        let place = RowKey(
+            prefix: WaitedKey(database: database, name: WorkloadSummary.family(of: name)), kind: .granted)
+        table.withLock { table in
+            guard var row = table[place], let sample = row.samples.lastIndex(where: { $0.key == name }) else { return }
+            row.samples.remove(at: sample)
+            row.count -= 1
+            row.recent.removeLast()
+            table[place] = row.count > 0 ? row : nil
+        }
     }
 
-    /// Whether a strong keyspace can have this prefix alone, as far as this node's clients show.
-    public func isSelfContained(_ prefix: WaitedKey) -> Bool {
-        prefix.name.withView(Self.prefix(of:)) != nil && !mixedPrefixes.withLock { $0.contains(prefix) }
+    /// The narrowest prefix that has the row's keys, and all that this node's clients use together with them.
+    public func protectingPrefix(for row: Row) -> [UInt8] {
+        let uses = groups.withLock { $0.uses }.filter { $0.database == row.prefix.database }
+        var prefix = WorkloadSummary.stem(of: row.commonPrefix)
+        while let split = uses.first(where: { use in
+            use.prefixes.contains { $0.starts(with: prefix) || prefix.starts(with: $0) }
+                && !use.prefixes.allSatisfy { $0.starts(with: prefix) }
+        }) {
+            let common = WorkloadSummary.commonPrefix(split.prefixes + [prefix])
+            prefix = Array(common.prefix(common.lastIndex(where: WorkloadSummary.isSeparator).map { $0 + 1 } ?? 0))
+        }
+        return prefix
     }
 
     /// Call for a sample of the commands that may have several keys.
-    public func notePrefixes(_ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session) {
-        var prefixes: [[UInt8]] = []
+    public func noteKeys(_ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session) {
+        var keys: [[UInt8]] = []
         func add(_ command: CommandSpec.Reference, _ arguments: Arguments) {
             command.pointee.forEachKey(arguments) { index, _ in
-                let prefix = Self.prefix(of: arguments[index]) ?? .empty
-                if prefixes.count < 16, !prefixes.contains(where: { $0.withView { $0 == prefix } }) {
-                    prefixes.append(prefix.array)
-                }
+                if keys.count < Self.groupKeysMax { keys.append(arguments[index].array) }
             }
         }
         if command.pointee.flags.contains(.runsTransaction) {
             session.transaction?.forEach(add)
-        } else {
+        } else if !command.pointee.spread.splitsAcrossKeyspaces {
             add(command, arguments)
         }
-        guard prefixes.count > 1 else { return }
-        let database = session.database
-        mixedPrefixes.withLock { mixed in
-            if mixed.count > Self.mixedPrefixesMax { mixed = [] }
-            mixed.formUnion(prefixes.map { WaitedKey(database: database, name: $0) })
-        }
+        guard keys.contains(where: { $0 != keys[0] }) else { return }
+        let use = WorkloadSummary.Use(.together, database: session.database, example: "", keys: keys)
+        groups.withLock { $0.add(use) }
     }
 }

@@ -12,6 +12,17 @@ public struct WorkloadSummary: Sendable {
         /// A transaction uses keys, and also manages the server or the connection.
         case mixedTransaction
 
+        /// Nil for a call that claims nothing by itself.
+        public init?(_ rule: ClaimRule) {
+            switch rule {
+            case .createsCells, .createsKey: self = .lock
+            case .takes: self = .queue
+            case .replaces: self = .conditionalUpdate
+            case .none, .readsKey, .readsElements, .readsPresence, .writes, .removesElements, .increments, .byOption:
+                return nil
+            }
+        }
+
         /// No keyspace helps with the others, which cannot be forwarded.
         public var isAboutKeys: Bool { self != .acrossDatabases && self != .mixedTransaction }
     }
@@ -47,10 +58,26 @@ public struct WorkloadSummary: Sendable {
 
     public init() {}
 
-    /// The key up to the first colon after a letter. Without one, up to the first digit, which tends to begin an id.
+    /// The key up to the first colon after a letter. Without one, its `stem`.
     public static func family(of key: [UInt8]) -> [UInt8] {
-        key.withView { ConflictLog.prefix(of: $0)?.array } ?? Array(key.prefix { !(48...57 ~= $0) })
+        let start = key.prefix(prefixBytesMax).drop { $0 < 128 && !(97...122 ~= asciiLowercased($0)) }
+        return start.firstIndex(of: UInt8(ascii: ":")).map { Array(key[...$0]) } ?? stem(ofName: key[...])
     }
+
+    /// The part that similar keys will share: up to the last separator before an id, which tends to have a digit.
+    static func stem(of key: [UInt8]) -> [UInt8] {
+        let family = family(of: key)
+        guard family.last == UInt8(ascii: ":") else { return family }
+        let rest = stem(ofName: key[family.count...])
+        return rest.last.map(isSeparator) == true ? family + rest : family
+    }
+
+    private static func stem(ofName name: ArraySlice<UInt8>) -> [UInt8] {
+        let words = name.prefix(prefixBytesMax / 2).prefix { !(48...57 ~= $0) }
+        return Array(words.lastIndex(where: isSeparator).map { words[...$0] } ?? words)
+    }
+
+    static func isSeparator(_ byte: UInt8) -> Bool { ":-_./|".utf8.contains(byte) }
 
     public static func commonPrefix(_ keys: [[UInt8]]) -> [UInt8] {
         keys.dropFirst().reduce(keys.first ?? []) { common, key in zip(common, key).prefix { $0 == $1 }.map(\.0) }

@@ -76,8 +76,6 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let relayable = CommandFlags(rawValue: 1 << 49)
     /// Removes whole keys and does nothing else, so it may use the last segment of the log on a full disk.
     public static let freesDisk = CommandFlags(rawValue: 1 << 50)
-    /// A script that writes what this command has read relies on no other node doing the same; see `ClaimJournal`.
-    public static let guardsScriptWrites = CommandFlags(rawValue: 1 << 52)
     /// Reads or frees the rows that an aggregation has left.
     public static let usesCursor = CommandFlags(rawValue: 1 << 53)
     /// Fails if its first argument names an index that exists.
@@ -228,6 +226,9 @@ public struct CommandSpec: Sendable {
     /// getter from another module copies the whole row.
     public let hasSingleKey: Bool
     public let reach: CommandReach
+    public let claims: ClaimRule
+    /// Stored for the same reason; see `ClaimRule.argumentCountMin`.
+    public let claimingArgumentCountMin: Int
     /// The key range over all specs; 0 if it depends on the arguments.
     public let firstKey: Int
     public let lastKey: Int
@@ -264,7 +265,7 @@ public struct CommandSpec: Sendable {
 
     public init(
         name: StaticString, arity: Int, impact: CommandImpact?, flags: CommandFlags, reach: CommandReach? = nil,
-        spread: SpreadRule? = nil,
+        spread: SpreadRule? = nil, claims: ClaimRule? = nil,
         keys: [KeySpec], arguments: StaticString,
         summary: StaticString, since: StaticString, group: StaticString, complexity: StaticString,
         conflict: StaticString, categories: StaticString, tips: StaticString,
@@ -292,6 +293,8 @@ public struct CommandSpec: Sendable {
         lastKey = fixed.last?.last ?? 0
         keyStep = fixed.last?.step ?? 0
         hasSingleKey = firstKey > 0 && firstKey == lastKey && flags.isDisjoint(with: [.movableKeys, .copiesElements])
+        self.claims = claims ?? ClaimRule(implying: flags, keys: keys)
+        claimingArgumentCountMin = self.claims.argumentCountMin(firstKey: firstKey)
         self.arguments = arguments
         self.summary = summary
         self.since = since

@@ -50,8 +50,8 @@ public struct Session: ~Copyable {
     public var tokens = TokenSession()
     /// That of a restricted user, whose scripts have to run at the source of a migration with that user's rights.
     public private(set) var sourcePassword: [UInt8] = []
-    /// The hash of the key of the last ZRANGE or LRANGE. A removal from that key takes a job.
-    public var rangeKeyHash: UInt64 = 0
+    /// The hash of the key of the last SET NX. If the client increments that key, it is a counter and not a lock.
+    public var createdKeyHash: UInt64 = 0
     /// Set by REPLCONF, for the SYNC or PSYNC that follows.
     public var syncRequest = SyncRequest()
     /// CLIENT CAPA REDIRECT. It only shows in CLIENT LIST: the option `redirect` decides.

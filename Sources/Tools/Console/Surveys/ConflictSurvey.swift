@@ -51,28 +51,40 @@ final class ConflictSurvey: Survey {
         let answers = reading.paired(with: found)
         let all = answers.flatMap(\.found)
         let groups = Dictionary(grouping: all, by: \.identity).values.sorted { rank($0) < rank($1) }
-        let curable = all.filter { !$0.reply.text("cure").isEmpty }
-        let wholeDatabases = Set(
-            curable.filter { !$0.reply.text("cure").contains("PREFIX") }.map { $0.reply.amount("db") })
-        let cures = Set(
-            curable.filter {
-                wholeDatabases.contains($0.reply.amount("db")) != $0.reply.text("cure").contains("PREFIX")
-            }
-            .map { "  " + $0.reply.text("cure") })
+        let unchecked = reading.nodes.reduce(0) {
+            $0 + Int(clamping: $1.number("a2_conflicts_unchecked") & 0xFFFF_FFFF)
+        }
+        let doubt = unchecked > 0 ? "; \(ViewNumber.count(unchecked, "claim")) could not be checked" : ""
         let total = ViewNumber.count(Int(sum("count", of: all)), "conflict")
         return ViewList(
             name: "conflicts",
             summary: answers.isEmpty
                 ? "no a2 node has answered"
-                : all.isEmpty ? "no conflicts" : "\(total), \(sum("last-hour", of: all)) in the last hour",
+                : (all.isEmpty ? "no conflicts" : "\(total), \(sum("last-hour", of: all)) in the last hour") + doubt,
             columns: [
                 ViewColumn(title: "PREFIX", sufficientWidth: 24), ViewColumn(title: "DB", isRight: true),
                 ViewColumn(title: "KIND"),
                 ViewColumn(title: "COUNT", isRight: true), ViewColumn(title: "LAST HOUR", isRight: true),
             ], rows: groups.map(row),
-            notes: groups.prefix(Self.examplesMax).flatMap { example(of: $0, reading) }
-                + (cures.isEmpty ? [] : ["This makes the keys strong while the application runs:"] + cures.sorted()),
+            notes: groups.prefix(Self.examplesMax).flatMap { example(of: $0, reading) } + cures(groups.flatMap { $0 }),
             isMissing: answers.isEmpty)
+    }
+
+    /// The commands for the rows with the most conflicts, under their price.
+    private func cures(_ rows: [Row]) -> [String] {
+        var seen: Set<String> = [""]
+        func isWhole(_ row: ClusterReply) -> Bool {
+            !row.text("cure").isEmpty && !row.text("cure").contains(" PREFIX ")
+        }
+        let wholeDatabases = Set(rows.map(\.reply).filter(isWhole).map { $0.amount("db") })
+        let cures = rows.map(\.reply).filter { isWhole($0) || !wholeDatabases.contains($0.amount("db")) }.filter {
+            seen.insert($0.text("cure")).inserted
+        }.prefix(Self.examplesMax)
+        return Dictionary(grouping: cures) { $0.text("price") }.sorted { $0.key < $1.key }.flatMap { price, cures in
+            // A node of release 0.10 states no price.
+            ["This makes the keys strong while the application runs\(price.isEmpty ? "" : ", but " + price):"]
+                + cures.map { "  " + $0.text("cure") }
+        }
     }
 
     private func sum(_ name: String, of rows: [Row]) -> Int64 { rows.reduce(0) { $0 + $1.reply.amount(name) } }

@@ -14,6 +14,7 @@ struct ViewStatus: ClusterView {
     /// These take the flags of a connection.
     private static let connectingCommands = [
         "console", "undo", "report", "snapshot save", "cluster config", "cluster remove", "cluster rotate",
+        "backup run",
     ]
 
     var asked: [NodeReading] { reading.nodes }

@@ -1,0 +1,64 @@
+/// The one place where a call claims cells, by the `ClaimRule` of its row. `ClaimJournal` finds the conflicts.
+import A2Base
+import A2Commands
+import A2Keyspace
+import A2NodeState
+
+extension Invocation {
+    /// Call before the handler.
+    @inline(__always)
+    func claimCells() {
+        guard isInTransaction || arguments.count >= command.pointee.claimingArgumentCountMin else { return }
+        if firstKeyPartition >= 0 {
+            if partitions[firstKeyPartition].pointee.isStandalone { return }
+            // INCR alone is the common case.
+            if !isInTransaction, case .increments = command.pointee.claims, session.createdKeyHash != firstKeyHash {
+                return
+            }
+        }
+        claimCellsOfKeys()
+    }
+
+    @inline(never)
+    private func claimCellsOfKeys() {
+        let rule = command.pointee.claims(in: arguments)
+        switch rule {
+        case .none: return
+        case .writes where !isInTransaction: return
+        default: break
+        }
+        if command.pointee.hasSingleKey { return claim(key(command.pointee.firstKey), by: rule) }
+        command.pointee.forEachKey(arguments) { index, _ in if mayLook(at: index) { claim(key(index), by: rule) } }
+    }
+
+    private func claim(_ key: KeyHandle, by rule: ClaimRule) {
+        if key.isStandalone { return }
+        // The command may run for a blocked client.
+        let client = serving?.pointee.waiter.client.client ?? session.id
+        switch rule {
+        case .none, .byOption: return
+        case .readsKey: return key.claim(.cells, as: .lost, awaitsWrite: true, by: client)
+        case .readsElements:
+            for index in 2..<arguments.count {
+                key.claim(.cells, as: .lost, element: arguments[index], awaitsWrite: true, by: client)
+            }
+            return
+        case .readsPresence:
+            return key.claim(key.exists ? .removals : .key, as: .granted, awaitsWrite: true, by: client)
+        case .writes, .removesElements: break
+        case .increments:
+            guard session.createdKeyHash == key.hash else { break }
+            session.createdKeyHash = 0
+            if key.withdrawGrant(by: client) {
+                node.health.conflicts.withdrawGrant(of: key.name, database: key.database)
+            }
+        case .takes: key.claim(.removals, as: .taken, by: client)
+        case .createsCells:
+            session.createdKeyHash = key.hash
+            key.claim(.cells, as: .granted, by: client)
+        case .createsKey: key.claim(.key, as: .granted, by: client)
+        case .replaces: key.claim(.cells, as: .lost, by: client)
+        }
+        if isInTransaction { key.claimWhatWasRead() }
+    }
+}
