@@ -33,6 +33,9 @@ public enum DumpPayload {
         return payload
     }
 
+    /// Redis 6 and KeyDB read version 9, which has the types up to 15.
+    public static func oldestVersion(ofType type: UInt8) -> UInt16 { type <= 15 ? 9 : versionWritten }
+
     /// Appends the footer to a type byte and a value.
     public static func finish(_ payload: inout ByteBuffer, version: UInt16 = versionWritten) {
         payload.append(littleEndian: version)

@@ -31,6 +31,8 @@ public final class RDBReader {
     public private(set) var libraries: [[UInt8]] = []
     /// The number of records that belong to a module but to no key.
     public private(set) var moduleRecords = 0
+    /// The number of deadlines that KeyDB has for single members.
+    public private(set) var expiringMemberCount = 0
     public private(set) var isChecksummed = false
     private var key = ByteBuffer(capacity: 256)
     private var string = ByteBuffer(capacity: 256)
@@ -131,8 +133,9 @@ public final class RDBReader {
     private func readFact() throws(RDBFailure) {
         let name = try wholeString()
         let value = try wholeString()
-        // Some tools write thousands; they are only informational.
-        guard facts.count < 64 else { return }
+        if name.elementsEqual("keydb-subexpire-key".utf8) { expiringMemberCount += 1 }
+        // Some tools write thousands, and KeyDB one before each key. They are only informational.
+        guard facts.count < 64, !name.starts(with: "mvcc-".utf8), !name.starts(with: "keydb-".utf8) else { return }
         facts.append((String(decoding: name, as: UTF8.self), String(decoding: value, as: UTF8.self)))
     }
 
@@ -159,6 +162,7 @@ public final class RDBReader {
         case 23 where !isValkey:
             try skipString()
             return .unsupported("hash of a Redis 7.4 release candidate")
+        case 64: throw unsupported("the key \(name.quoted) is a job of KEYDB.CRON, which a2 does not have")
         case 28 where !isValkey: throw unsupported("the key \(name.quoted) is an array, which a2 does not have")
         default: throw unsupported("the key \(name.quoted) has a value of type \(type), which this build does not know")
         }
@@ -247,7 +251,8 @@ public final class RDBReader {
             guard Lzf.expand(compressed.view, count: count, into: &output) else {
                 throw damaged("a compressed string that does not expand to its \(count) bytes")
             }
-        default: throw damaged("a string of unknown encoding \(first & 0x3F)")
+        default:
+            throw unsupported("a string in the encoding or compression \(first & 0x3F), which this build does not know")
         }
     }
 

@@ -21,7 +21,8 @@ extension EndToEnd {
             "Clients work through the cluster before and after a switch",
             arguments: [
                 "sessions", "users", "second_source", "other_databases", "lost_keys", "definitions", "redis_cluster",
-                "sentinel", "missing_events", "missing_evictions", "changing_keys",
+                "sentinel", "missing_events", "missing_evictions", "changing_keys", "without_unblock",
+                "forwarded_scripts",
             ])
         func forwarding(name: String) throws { try runSteps(name, of: "migration.py") }
 

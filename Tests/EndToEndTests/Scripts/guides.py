@@ -77,8 +77,8 @@ def shows(output, expected):
 
 
 def perform(name, line, expected, status):
-    # These need a Kubernetes. The nightly step runs their like, in kubernetes.py.
-    if line.startswith(("helm ", "kubectl ")):
+    # These need a Kubernetes or HAProxy. The nightly runs their like, in kubernetes.py and two_machines.py.
+    if line.startswith(("helm ", "kubectl ", "cat haproxy")):
         return
     host = machine(name)
     line, expected = translated(line, host), [host.local(each) for each in expected]

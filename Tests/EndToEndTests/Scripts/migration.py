@@ -53,6 +53,8 @@ def sessions():
     listener("SUBSCRIBE news")
     old("CLIENT SETNAME web")
     assert f"{old('CLIENT INFO').split()[1][5:].decode()}  database 0  web" in move()
+    assert "reject the writes of these clients" in move("--yes --strong none", status=1, is_strict=True)
+    assert "raise strong-timeout" in move("--yes --strong none --pause 30s", status=1)
     assert "not cancelled" in move("--cancel", status=1)
     for count, flag in enumerate(["--yes", "--back", "--yes"]):
         waits = {"BLPOP s:jobs 0": "RPUSH s:jobs one", "BLPOP jobs 0": "RPUSH jobs one", "XREAD BLOCK 0 STREAMS log $": "XADD log * f one"}
@@ -241,6 +243,51 @@ def changing_keys():
     expect(counts, list(range(3, 3 + len(counts))))
 
 
+def without_unblock():
+    """Blocking commands keep their timeouts and lose no job, and the check says what the source refuses."""
+    source = hosted("AE", "user default on nopass ~* &* +@all -client|unblock -client|pause")
+    without_clients(source)
+    move = Move(source.address, 1, PATIENT)
+    output = move()
+    assert all(text in output for text in ("refuses PSYNC, so its", "refuses CLIENT UNBLOCK", "cannot close it")), output
+    client, waits = move.nodes[0].call, {"BLPOP jobs 0": "RPUSH jobs one", "XREAD BLOCK 0 STREAMS log $": "XADD log * f one"}
+    start = time.monotonic()
+    expect([client("BLPOP jobs 0.7"), time.monotonic() - start >= 0.7, client("BLPOP jobs -1")], [None, True, "timeout is negative"])
+    for _ in range(8):
+        (leaving := Client(move.nodes[0].port)).send("BLPOP left 0")
+        until(lambda: b"blocked_clients:1" in client("INFO clients"))
+        leaving.wire.disconnect()
+        until(lambda: b"blocked_clients:0" in client("INFO clients"))
+        client("RPUSH left job")
+        expect(client("LPOP left"), b"job")
+    assert "cannot close it" in move("--yes", status=1)
+    for flags in "", "--yes --writers-stopped":
+        workers = [Client(move.nodes[0].port) for _ in waits]
+        for worker, line in zip(workers, waits):
+            worker.send(line)
+        until(lambda: b"blocked_clients:2" in client("INFO clients"))
+        move(flags)
+        for worker, line in zip(workers, waits.values()):
+            client(line)
+            expect(str(worker.read()).count("one"), 1)
+
+
+def forwarded_scripts():
+    """The check sees the keys that a script computes, and --strong auto asks before it takes a whole database."""
+    source = Redis()
+    move = Move(source.address, 3, PATIENT)
+    move("--strong auto")
+    client = move.nodes[1].call
+    take, renew = "return redis.call('LPOP', ARGV[1] .. ':mail')", "redis.call('INCR', KEYS[1]) return redis.call('INCR', ARGV[1])"
+    client("RPUSH jobs:mail one"), client("EVAL", take, 0, "jobs"), client("EVAL", renew, 1, "other:1", "stats")
+    until(lambda: "keyspaces for --strong 0:jobs:" in move("--check"))
+    client("EVAL", renew, 1, "jobs:count", "stats")
+    until(lambda: "all of database 0" in move.begin("--check").communicate()[0])
+    assert "isolated region" in move("--yes", status=1)
+    move("--yes --strong 0:")
+    expect([client("A2.KEYSPACE OF jobs:mail"), client("EVAL", renew, 1, "jobs:count", "stats")], [b"db0", 3])
+
+
 def definitions():
     """Search indexes and functions, which move apart from the keys."""
     subprocess.run(["gcc", "-shared", "-fPIC", "-o", "search.so", f"{SHIMS}/search_module.c"], check=True)
@@ -334,7 +381,7 @@ def crashes():
             delay_links(move)
             source.client.connection_pool.disconnect()
             move(opposite)
-            tool = move.begin(flag)
+            tool = move.begin(flag + " --ignore-obstacles")
             until(lambda: move.status[b"phase"] == phase or tool.poll() is not None, pause_seconds=0)
             time.sleep(random.choice([0, random.random() / 20]))
             tool.kill(), tool.communicate()

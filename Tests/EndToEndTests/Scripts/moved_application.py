@@ -1,13 +1,14 @@
-"""Moves a running application from Redis under Sentinel to three nodes with TLS and back, as the guide says.
+"""Moves a running application to three nodes with TLS and back, as the guide says. The source is Redis under Sentinel,
+or one that refuses the commands that hosted services do.
 
-    moved_application.py A2
+    moved_application.py A2 <sentinel | hosted>
 
 Each of its three instances has a Django process, a Celery worker and a Sidekiq worker. A request uses a session, the
 cache and a lock of redis-py, and enqueues a Celery task. Needs Debian's ruby-sidekiq, and django and celery[redis] from PyPI.
 """
 import collections, os, re, sys, time
 
-from moving import Move, start_under_sentinel
+from moving import Move, Redis, start_under_sentinel
 from nodes import Process, run, until, write
 
 APPLICATION = """
@@ -92,12 +93,16 @@ class Instance:
             assert not re.search("Error|ERROR|Traceback", process.log), process.log[-3000:]
 
 
-def main():
+def migrate(is_hosted):
     for path, text in ("application.py", APPLICATION), ("application.rb", SIDEKIQ), ("requests", ""):
         write(path, text)
-    primary, replica, sentinel = start_under_sentinel()
+    if is_hosted:
+        refusals = [f'rename-command {name} ""' for name in ("PSYNC", "CONFIG", "MONITOR")]
+        primary = Redis(*refusals, "notify-keyspace-events AE", "user default on nopass ~* &* +@all -client|unblock")
+    else:
+        primary, replica, sentinel = start_under_sentinel()
     primary.client.connection_pool.disconnect()
-    move = Move(f"redis+sentinel://{sentinel.address}/main", 3, tool_flags="")
+    move = Move(primary.address if is_hosted else f"redis+sentinel://{sentinel.address}/main", 3, tool_flags="")
     old_urls = [f"redis://{primary.address}"] * 3
     instances = [Instance(url) for url in old_urls]
 
@@ -112,9 +117,18 @@ def main():
         until(lambda: len(lines("requests")) > served + 100)
         return output
 
-    assert "--strong 0:lock:" in step("--check", status=1)
-    step("--strong auto")
+    def proposals():
+        """Celery and Sidekiq need whole databases, which auto leaves to the operator."""
+        return re.search("Give (.*) to accept that", step("--strong auto", status=1))[1]
+
+    assert "refuses CLIENT UNBLOCK" in step("--check") if is_hosted else "--strong 0:lock:" in step("--check", status=1)
+    if is_hosted:
+        step("--strong auto")
+    else:
+        step(proposals() + " --strong auto")
     redeploy([f"rediss://localhost:{node.tls_port}" for node in move.nodes])
+    if is_hosted:
+        step(proposals() + " --strong auto")
     assert "direct connections to the source: 0" in step("--yes")
     time.sleep(20)
     step("--back")
@@ -128,7 +142,7 @@ def main():
     twice = [name for name, count in collections.Counter(lines("runs")).items() if count > 1]
     counter = int(primary.client.get("requests"))
     print(f"{len(lines('requests'))} requests, the counter is {counter}; {len(lines('enqueued'))} jobs, {len(twice)} run twice")
-    assert not twice and counter == len(lines("requests")) and not replica.is_closed
+    assert not twice and counter == len(lines("requests")) and (is_hosted or not replica.is_closed)
 
 
-run(globals(), "main")
+run({"sentinel": lambda: migrate(is_hosted=False), "hosted": lambda: migrate(is_hosted=True)})

@@ -60,12 +60,15 @@ class Move:
         return subprocess.Popen([BINARY, *self.line.split(), *flags.split()], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                 stderr=subprocess.STDOUT, text=True)
 
-    def __call__(self, flags="", status=0):
+    def __call__(self, flags="", status=0, is_strict=False):
         """Runs the tool. On a busy machine a switch may take too long, and is then undone and repeated."""
         for _ in range(5):
             tool = self.begin(flags)
             output = tool.communicate(timeout=150)[0]
-            if tool.returncode == status or "a2: not switched" not in output:
+            # Most tests keep a connection to the source, to see that the switch closes it.
+            if "would reject the writes of these clients" in output and not is_strict:
+                flags += " --ignore-obstacles"
+            elif tool.returncode == status or "a2: not switched" not in output:
                 break
         assert tool.returncode == status, output
         return output

@@ -1,9 +1,13 @@
 /// The keyspaces that `a2 migrate` proposes for the lines of MONITOR.
+import A2Base
 import A2Commands
 import A2NodeState
+import A2RESP
+import A2RESPClient
 import Testing
 
 @testable import A2Admin
+@testable import A2Migration
 
 @Suite struct WorkloadCheckTests {
     /// A command after `>` is a script's call.
@@ -27,12 +31,47 @@ import Testing
             ("ZRANGEBYSCORE schedule 0 9; ZREM schedule job", "0:"),
             ("WATCH stock:1; GET stock:1; MULTI; SET sold:1 1; EXEC", "0:"),
             ("EVALSHA 0 1 limit:1; >GET limit:1; >SET limit:1 2; GET page:1", "0:limit:"),
+            ("MULTI; SET limit:1 0 NX; INCR limit:1; EXEC", ""),
+            ("GETSET a:1 x; HGETDEL b:1 FIELDS 1 f; JSON.SET c:1 $ 1 NX; HSETEX d:1 FIELDS 1 f nx", "0:a: 0:b: 0:c:"),
             ("EVALSHA 0 0; >LPOP jobs:1; >SADD busy x", "0:"),
         ])
     func proposals(commands: String, wanted: String) throws {
         let proposed = try verdict(commands).proposals.map(\.declaration)
         #expect(proposed.joined(separator: " ") == wanted)
         #expect(try verdict(commands, given: proposed).findings.isEmpty)
+    }
+
+    @Test(
+        "The text of a forwarded script shows its claims and the keys that it quotes",
+        arguments: [
+            ("return redis.call('LPOP', KEYS[1])", "queue"), ("redis.pcall( \"set\", KEYS[1], 1, \"NX\")", "lock"),
+            ("if redis.call('get', KEYS[1]) then redis.call('decr', KEYS[1]) end", "conditionalUpdate"),
+            ("redis.call(ARGV[1], KEYS[1])", "conditionalUpdate"), ("redis.call('incr', KEYS[1])", ""),
+            ("redis.call('incr', 'stats:' .. ARGV[1])", "acrossSlots"),
+        ])
+    func outline(script: String, wanted: String) {
+        var observer = WorkloadObserver()
+        let uses = observer.uses(of: [.init(words: "EVAL", script, "1", "k:1")], isTransaction: false, database: 0) {
+            $0
+        }
+        #expect(uses.map { "\($0.kind)" }.joined(separator: " ") == wanted)
+    }
+
+    @Test("The commands in KeyDB's stream are unwrapped, with their database and the outer time") func replays() {
+        func encoded(_ words: String...) -> String {
+            "*\(words.count)\r\n" + words.map { "$\($0.utf8.count)\r\n\($0)\r\n" }.joined()
+        }
+        let inner = encoded("RREPLAY", "peer", encoded("INCR", "n"), "3", "\(5 << 20)")
+        var batch = CommandBatch()
+        encoded("RREPLAY", "own", inner, "3", "\(7 << 20 + 1)").withBytes { input in
+            #expect(batch.parse(input) && batch.entries.count == 1)
+            batch.forEach(in: input, count: 1) { entry, arguments in
+                #expect(arguments.words == .init(words: "INCR", "n") && entry.end == input.count)
+                #expect(entry.replay?.database == 3 && entry.replay?.unixMilliseconds == 7)
+                return true
+            }
+        }
+        #expect(!encoded("RREPLAY", "own", String(inner.dropLast(3)), "3", "1").withBytes { batch.parse($0) })
     }
 
     @Test("Only spread data needs a keyspace for commands across slots") func slots() throws {

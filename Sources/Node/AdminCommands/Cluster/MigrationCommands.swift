@@ -43,9 +43,9 @@ let migrationCommands: [Command] = [
             ) { call in call.effect = .walk(StatusWalk()) },
             Command(
                 name: "SWITCH", arity: -2, impact: .administers, flags: changing,
-                arguments: "[FORCE] [COMPARE db key [db key ...]]",
+                arguments: "[FORCE] [PAUSE milliseconds] [COMPARE db key [db key ...]]",
                 summary:
-                    "Starts to close the server and to serve its data from the cluster. FORCE allows a server that cannot be closed. The switch is undone if a key of COMPARE differs from its copy while the server is closed.",
+                    "Starts to close the server and to serve its data from the cluster. FORCE allows a server that cannot be closed. The switch is undone if it would hold clients for longer than PAUSE, at most three quarters of strong-timeout, or if a key of COMPARE differs from its copy while the server is closed.",
                 since: "0.10.0", group: "a2", conflict: "all members must be up", handler: request),
         ])
 ]
@@ -122,7 +122,17 @@ extension StoredSource {
 @Sendable
 private func request(_ call: inout Invocation) throws(CommandError) {
     let isForced = call.arguments.count > 2 && call.arguments.isWord(2, "force")
-    let keys = try comparedKeys(call.arguments, from: isForced ? 3 : 2)
+    var index = isForced ? 3 : 2
+    var pause = call.node.switchPauseMillisecondsMax
+    if call.arguments.count > index + 1, call.arguments.isWord(index, "pause") {
+        guard case let wanted = try call.arguments.integer(index + 1), wanted > 0, wanted <= pause else {
+            throw .built(
+                "ERR The pause is between 1 and \(pause) ms; for a longer one, raise strong-timeout on all nodes")
+        }
+        pause = wanted
+        index += 2
+    }
+    let keys = try comparedKeys(call.arguments, from: index)
     let source = call.node.cluster.source
     let report = source.report
     guard let order = report.order, let migration = report.migration else { throw .fixed("ERR No move is under way") }
@@ -140,7 +150,8 @@ private func request(_ call: inout Invocation) throws(CommandError) {
         throw .fixed("TRYAGAIN A switch is under way")
     }
     source.update(order) {
-        $0.progress.request = cancels ? .cancel : .switchOver(isForced: isForced, comparedKeys: keys)
+        $0.progress.request =
+            cancels ? .cancel : .switchOver(isForced: isForced, pauseMilliseconds: pause, comparedKeys: keys)
     }
     call.reply.ok()
 }

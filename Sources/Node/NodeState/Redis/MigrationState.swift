@@ -152,7 +152,7 @@ public struct MigrationProgress: Sendable {
     public enum Request: Sendable {
         /// `isForced`: the operator has stopped the source's writers, so it need not be closed. The keys have to equal
         /// their copies once it is.
-        case switchOver(isForced: Bool, comparedKeys: [WaitedKey])
+        case switchOver(isForced: Bool, pauseMilliseconds: Int64, comparedKeys: [WaitedKey])
         case cancel
     }
 
@@ -176,6 +176,11 @@ public struct MigrationOutcome: Sendable {
     public var warnings: [String] = []
 
     public init() {}
+}
+
+extension Node {
+    /// Held commands fail after strong-timeout, and the rest of that time is for undoing the switch.
+    public var switchPauseMillisecondsMax: Int64 { cluster.keyspaces.timeoutMilliseconds * 3 / 4 }
 }
 
 /// A migration as one event loop sees it.

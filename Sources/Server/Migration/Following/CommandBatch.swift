@@ -15,6 +15,14 @@ struct CommandBatch {
         let end: Int
         /// No MULTI is open after it.
         let isBoundary: Bool
+        /// Set for a command that KeyDB has wrapped.
+        let replay: Replay?
+    }
+
+    /// An active replica of KeyDB sends `RREPLAY origin command database time`, twice nested for a write of its peer.
+    struct Replay {
+        let database: Int
+        let unixMilliseconds: Int64
     }
 
     private enum Stop: Error { case incomplete, malformed }
@@ -40,11 +48,14 @@ struct CommandBatch {
             while wholeCount < entries.count || entries.count < Self.commandsMax && at < Self.bytesMax {
                 let first = ranges.count
                 try parseCommand(input, &at)
+                let replay = try unwrap(from: first, input)
                 let name = input.slice(Int(ranges[first].offset), ranges[first].count)
                 if name.equalsIgnoringCase("multi") { isInTransaction = true }
                 if name.equalsIgnoringCase("exec") { isInTransaction = false }
                 entries.append(
-                    Entry(firstRange: first, count: ranges.count - first, end: at, isBoundary: !isInTransaction))
+                    Entry(
+                        firstRange: first, count: ranges.count - first, end: at, isBoundary: !isInTransaction,
+                        replay: replay))
                 if !isInTransaction { wholeCount = entries.count }
             }
         } catch {
@@ -53,6 +64,27 @@ struct CommandBatch {
             return error == .incomplete || wholeCount > 0
         }
         return true
+    }
+
+    /// Replaces the ranges of an RREPLAY by those of its command.
+    private mutating func unwrap(from first: Int, _ input: ByteView) throws(Stop) -> Replay? {
+        func word(_ index: Int) -> ByteView {
+            input.slice(Int(ranges[first + index].offset), ranges[first + index].count)
+        }
+        var replay: Replay?
+        while ranges.count - first == 5, word(0).equalsIgnoringCase("rreplay") {
+            guard let database = word(3).canonicalInteger.flatMap({ UInt16(exactly: $0) }),
+                let time = word(4).canonicalInteger
+            else { throw .malformed }
+            // The low 20 bits of the time count. The outermost is that at which the followed server ran the command.
+            replay = Replay(database: Int(database), unixMilliseconds: replay?.unixMilliseconds ?? time >> 20)
+            var at = Int(ranges[first + 2].offset)
+            let end = at + ranges[first + 2].count
+            ranges.removeLast(5)
+            do { try parseCommand(input.slice(0, end), &at) } catch { throw .malformed }
+            guard at == end else { throw .malformed }
+        }
+        return replay
     }
 
     private mutating func parseCommand(_ input: ByteView, _ at: inout Int) throws(Stop) {

@@ -56,7 +56,7 @@ struct NotificationProof {
     func require() throws(FollowFailure) {
         let reply = try FollowFailure.linking { try connection.call("CONFIG", "GET", "notify-keyspace-events") }
         guard let letters = reply.elements?.last?.text else { return try provokeEvents() }
-        guard letters.contains("A"), letters.contains("E") || letters.contains("K") else {
+        guard SourceServer.reportsAllEvents(letters) else {
             throw Self.failure("its setting is \(letters.withBytes(\.quoted))")
         }
     }

@@ -83,8 +83,7 @@ final class PrimaryLink {
         {
             return .resumption(same)
         }
-        let isRefusal = ["unknown command", "noperm", "not allowed", "not supported", "disabled", "unsupported"]
-        if line.hasPrefix("-"), isRefusal.contains(where: { line.lowercased().contains($0) }) { return .refusal(line) }
+        if line.hasPrefix("-"), SourceServer.isRefusal(line) { return .refusal(line) }
         throw .link("\(endpoint) answered PSYNC with \(line.withBytes(\.quoted))")
     }
 

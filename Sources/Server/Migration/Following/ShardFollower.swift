@@ -2,6 +2,7 @@
 import A2Base
 import A2Commands
 import A2Execution
+import A2Keyspace
 import A2NodeState
 import A2OS
 import A2RDB
@@ -13,10 +14,14 @@ final class ShardFollower {
     private let shard: SourceShard
     private let writer: ShardWriter
     private var batch = CommandBatch()
+    private var observer = WorkloadObserver()
+    /// The commands of the open transaction; nil outside of one.
+    private var observed: [[[UInt8]]]?
     private var owesAcknowledgement = false
 
     /// A smaller batch is followed by a short pause, because every batch locks all partitions.
     private static let fullCommandsMin = 64
+    private static let observedCommandsMax = 64
 
     init(run: FollowRun, shards: [SourceShard], index: Int, positions: SourcePositions) {
         self.run = run
@@ -82,6 +87,9 @@ final class ShardFollower {
         let dump = try FollowFailure.linking { try SpoolFile(in: run.host.spoolDirectory) }
         let (checked, keyCount) = try receive(dump, link)
         if checked.moduleRecords > 0 { run.host.warn("the settings of \(link.endpoint)'s modules are not copied") }
+        if checked.expiringMemberCount > 0 {
+            throw .stop("\(link.endpoint) has members with EXPIREMEMBER, which a2 lacks. \(FollowFailure.remedy)")
+        }
         link.keepAlive()
         try writer.beginTransfer(keyCount: keyCount)
         try store(dump, link)
@@ -190,7 +198,8 @@ final class ShardFollower {
             var done: Int = 0
             var database = position.stream?.database ?? 0
             batch.forEach(in: link.input.view, count: count) { entry, arguments in
-                if let error = apply(arguments, &database) {
+                database = entry.replay?.database ?? database
+                if let error = apply(arguments, &database, entry) {
                     let words = (0..<min(arguments.count, 2)).map { arguments[$0].quoted }.joined(separator: " ")
                     failure =
                         "the command \(words) before offset \(link.appliedOffset + Int64(entry.end)) failed: \(error)"
@@ -214,7 +223,7 @@ final class ShardFollower {
     }
 
     /// Returns the reason why the command cannot be applied.
-    private func apply(_ arguments: Arguments, _ database: inout Int) -> String? {
+    private func apply(_ arguments: Arguments, _ database: inout Int, _ entry: CommandBatch.Entry) -> String? {
         let target = run.order.databases.target(of: database)
         // The tool copies the definitions of search indexes. A dropped index's documents arrive as deletions.
         if arguments[0].slice(0, min(arguments[0].count, 3)).equalsIgnoringCase("ft.") { return nil }
@@ -225,6 +234,7 @@ final class ShardFollower {
         }
         let command = CommandTable.shared.resolve(found, arguments)
         let flags = command.pointee.flags
+        if run.isOfMigration, let target { observe(command, arguments, database: target, isLast: entry.isBoundary) }
         if !command.pointee.hasKeys, let outcome = applyKeyless(arguments, &database) { return outcome.error }
         // PFCOUNT is sent when it has refreshed the cached estimate, which a2 does not store.
         if flags.contains(.readOnly) { return nil }
@@ -245,10 +255,36 @@ final class ShardFollower {
             if let moved { return ShardWriter.slotHasMoved(arguments[moved]) }
         }
         writer.client.database = min(target ?? 0, Limits.databasesMax - 1)
+        if let replay = entry.replay { expireKeys(of: command, arguments, at: replay.unixMilliseconds) }
         guard let error = writer.client.call(command, arguments) else { return nil }
         // An operator loads and deletes a library on each shard.
         let isRepeated = error.hasSuffix("already exists") || error.hasSuffix("Library not found")
         return writer.sharesLibraries && flags.contains(.managesFunctions) && isRepeated ? nil : error
+    }
+
+    /// The stream shows which keys a forwarded script has taken from or written together, also those that it computes.
+    private func observe(_ command: Command.Reference, _ arguments: Arguments, database: Int, isLast: Bool) {
+        let isClaim = WorkloadSummary.Kind(command.pointee.claims(in: arguments)) != nil
+        // The source wraps the removal of expired keys into the transaction of the command that has found them.
+        let isRelevant = !isLast && command.pointee.hasKeys && !command.pointee.flags.contains(.freesDisk)
+        if isClaim || isRelevant, (observed?.count ?? 0) < Self.observedCommandsMax {
+            observed = (observed ?? []) + [arguments.words]
+        }
+        guard isLast, let commands = observed.take() else { return }
+        for use in observer.uses(of: commands, isTransaction: commands.count > 1, database: database)
+        where use.kind.isAboutKeys {
+            run.host.node.cluster.source.workload.withLock { $0.add(use) }
+        }
+    }
+
+    /// An active replica of KeyDB sends no DEL when a key expires.
+    private func expireKeys(of command: Command.Reference, _ arguments: Arguments, at unixMilliseconds: Int64) {
+        command.pointee.forEachKey(arguments) { index, _ in
+            let name = arguments[index]
+            let key = writer.client.held(Slots.partition(of: name)).key(name, database: writer.client.database)
+            guard let deadline = key.deadlineMilliseconds, deadline < unixMilliseconds else { return }
+            _ = writer.client.call([Array("DEL".utf8), name.array])
+        }
     }
 
     /// PFDEBUG changes an encoding, and before Redis 7.0 SCRIPT is sent for the cache of scripts.

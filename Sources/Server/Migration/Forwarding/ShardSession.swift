@@ -15,11 +15,13 @@ final class ShardSession {
         case failed(String, isFinal: Bool)
     }
 
-    private enum Step { case required, optional, identification, userLogin }
+    private enum Step { case required, optional, identification, unblocking, userLogin }
 
     let link: SourceLink
     /// For CLIENT UNBLOCK; nil if the source keeps it secret.
     private(set) var clientID: Int64?
+    /// If false, a blocking command waits at the source only for a moment, and is then sent again.
+    private(set) var canBeUnblocked = true
     var isWatching = false
     var database = 0
     var loadedScripts: Set<ScriptHash> = []
@@ -36,6 +38,8 @@ final class ShardSession {
         if let login = link.endpoint.authCommand { ask(login.map { Array($0.utf8) }, as: .required) }
         ask(.init(words: "CLIENT", "SETNAME", SourceLink.clientName), as: .optional)
         ask(.init(words: "CLIENT", "ID"), as: .identification)
+        // No client has this id.
+        ask(.init(words: "CLIENT", "UNBLOCK", "0"), as: .unblocking)
     }
 
     private func ask(_ words: [[UInt8]], as step: Step) {
@@ -77,6 +81,7 @@ final class ShardSession {
     private func finishSetup() -> Readiness? {
         for (step, reply) in zip(exchange(&steps, with: []), link.takeReplies()) {
             if step == .identification { clientID = reply.parsedReply?.integer }
+            if step == .unblocking { canBeUnblocked = clientID != nil && !reply.isErrorReply }
             guard reply.isErrorReply, step == .required || step == .userLogin else { continue }
             // The rest of the error may quote a password.
             let code = Array(reply.dropFirst().prefix { $0 > 32 }).text

@@ -14,6 +14,8 @@ struct SourceCall {
     private(set) var selectedDatabase: Int?
     /// Of a blocking command; 0 for none.
     private(set) var timeoutMilliseconds: Int64 = 0
+    /// The argument with the timeout, and the text there for a tenth of a second.
+    private var shortWait: (index: Int, text: String)?
     /// The arguments of a blocking XREAD that mean "after the last entry", each with that of its key.
     private(set) var streamEnds: [(id: Int, key: Int)] = []
     /// The texts or hashes of its scripts.
@@ -80,24 +82,42 @@ struct SourceCall {
 
     private mutating func examineBlocking(_ flags: CommandFlags, _ arguments: Arguments) {
         guard flags.contains(.blocksByOption) else {
-            let seconds = Double(arguments[flags.contains(.movableKeys) ? 1 : arguments.count - 1].string) ?? 0
-            timeoutMilliseconds = Int64(exactly: (seconds * 1000).rounded(.up)) ?? 0
+            let index = flags.contains(.movableKeys) ? 1 : arguments.count - 1
+            // The source rejects an invalid timeout.
+            guard let seconds = Double(arguments[index].string), seconds >= 0,
+                let milliseconds = Int64(exactly: (seconds * 1000).rounded(.up))
+            else { return }
+            timeoutMilliseconds = milliseconds
+            shortWait = (index, "0.1")
             return
         }
         let keys = arguments.streamKeys
         let option = (0..<max(keys.lowerBound - 1, 0)).last { arguments.isWord($0, "block") }
         timeoutMilliseconds = option.flatMap { arguments[$0 + 1].canonicalInteger } ?? 0
+        if let option, (arguments[option + 1].canonicalInteger ?? -1) >= 0 { shortWait = (option + 1, "100") }
         guard flags.contains(.readOnly) else { return }
         streamEnds = keys.map { (id: $0 + keys.count, key: $0) }.filter { arguments.isWord($0.id, "$") }
     }
 
+    /// For a source that refuses CLIENT UNBLOCK.
+    var commandsWithShortWait: [[[UInt8]]] {
+        var commands = commands
+        if let shortWait { commands[0][shortWait.index] = Array(shortWait.text.utf8) }
+        return commands
+    }
+
+    /// Nil for the name of a function, and for a hash that only the source knows.
+    static func scriptText(for argument: [UInt8], in batch: RemoteBatch) -> [UInt8]? {
+        guard let hash = argument.withView({ ScriptHash(digits: $0) }) else {
+            return argument.allSatisfy { $0 == UInt8(ascii: "_") || 48...57 ~= $0 || 97...122 ~= asciiLowercased($0) }
+                ? nil : argument
+        }
+        return batch.scripts.first { $0.hash == hash }?.text
+    }
+
     /// Whether a script quotes the name of a command that leaves its database. The source would not translate a number.
     func leavesDatabase(in batch: RemoteBatch) -> Bool {
-        scriptArguments.contains { argument in
-            let hash = argument.withView { ScriptHash(digits: $0) }
-            let text = batch.scripts.first { $0.hash == hash }?.text ?? argument
-            return Self.leavesDatabase(script: text)
-        }
+        scriptArguments.contains { Self.scriptText(for: $0, in: batch).map(Self.leavesDatabase(script:)) == true }
     }
 
     private static func leavesDatabase(script: [UInt8]) -> Bool {

@@ -179,23 +179,24 @@ final class SourceClient {
                 continue
             }
             let commands =
-                call.isTransaction ? [.init(words: "MULTI")] + call.commands + [.init(words: "EXEC")] : call.commands
+                call.isTransaction
+                ? [.init(words: "MULTI")] + call.commands + [.init(words: "EXEC")]
+                : own[0].canBeUnblocked ? call.commands : call.commandsWithShortWait
             let places = own.map { session in
                 let all = commands.map(session.link.append)
                 return all[0]...all[all.count - 1]
             }
             sent.append((call, places))
             usualShard = call.shards[0]
-            for use in observer.uses(
-                of: call.commands, isTransaction: call.isTransaction, database: batch.context.database)
-            {
-                node.cluster.source.workload.withLock { $0.add(use) }
-            }
+            let uses = observer.uses(
+                of: call.commands, isTransaction: call.isTransaction, database: batch.context.database
+            ) { SourceCall.scriptText(for: $0, in: batch) }
+            for use in uses { node.cluster.source.workload.withLock { $0.add(use) } }
             guard batch.mayBlock else { continue }
-            unblocker.connect(to: own[0].link.primary)
-            // The source ends the wait by itself, but it would grant the whole timeout again.
-            reports.append(
-                .blocked(timeoutMilliseconds: exchange(&batch.hasWaited, with: true) ? call.timeoutMilliseconds : 0))
+            if own[0].canBeUnblocked { unblocker.connect(to: own[0].link.primary) }
+            // The source ends the first wait by itself, but it would grant the whole timeout again.
+            let endsAtSource = !exchange(&batch.hasWaited, with: true) && own[0].canBeUnblocked
+            reports.append(.blocked(timeoutMilliseconds: endsAtSource ? 0 : call.timeoutMilliseconds))
         }
         stage = .sent(sent)
     }
@@ -225,11 +226,16 @@ final class SourceClient {
         } else if unblocking?.isUnderWay == true {
             return false
         }
+        // The short wait would take a job that nobody can receive.
+        if unblocks, remote.address == nil, let session = sessions[usualShard], !session.canBeUnblocked {
+            session.link.close(because: "its client has gone")
+        }
         guard sessions.values.contains(where: \.link.isAwaitingReplies) else {
             unblocking = nil
             return true
         }
-        unblocking = unblocks ? sessions[usualShard].map { unblocker.unblock($0, after: unblocking, now: now) } : nil
+        let session = sessions[usualShard].flatMap { unblocks && $0.canBeUnblocked ? $0 : nil }
+        unblocking = session.map { unblocker.unblock($0, after: unblocking, now: now) }
         return false
     }
 
@@ -255,7 +261,7 @@ final class SourceClient {
                 if call.piece <= lastWrite { batch.fail(call.piece, with: piece.mayWrite ? .brokenWrite : .brokenRead) }
             } else if parts[0].contains(where: { $0.starts(with: "-MOVED ".utf8) || $0.starts(with: "-ASK ".utf8) }) {
                 obstacle = "the key's slot has moved"
-            } else if !batch.mayBlock || parts[0].last?.starts(with: "-UNBLOCKED client unblocked".utf8) != true {
+            } else if !batch.mayBlock || !isWaitCutShort(parts[0].last ?? [], in: sessions[call.shards[0]]) {
                 answer(
                     call, of: batch, with: call.reply(from: parts.compactMap(\.last), mayWrite: piece.mayWrite, &random)
                 )
@@ -263,6 +269,12 @@ final class SourceClient {
         }
         if batch.mayBlock { patienceStartMilliseconds = now }
         if let obstacle { retry(batch, because: obstacle, now: now) }
+    }
+
+    /// The command has taken nothing, and its client still waits.
+    private func isWaitCutShort(_ reply: [UInt8], in session: ShardSession?) -> Bool {
+        session?.canBeUnblocked == false
+            ? reply.parsedReply?.isNull == true : reply.starts(with: "-UNBLOCKED client unblocked".utf8)
     }
 
     private func answer(_ call: SourceCall, of batch: RemoteBatch, with reply: [UInt8]) {

@@ -5,15 +5,22 @@ import A2NodeState
 
 public struct WorkloadObserver {
     private var watchedKeys: [[UInt8]] = []
-    /// The key of the last range read. A removal from it takes a job.
+    /// The key that was last read as a whole. The removal of an element from it may take a job.
     private var rangeKey: [UInt8]?
 
+    /// By the text or hash of each script that has been seen without its calls.
+    private var outlines: [[UInt8]: ScriptOutline] = [:]
+
     private static let watchedKeysMax = 64
+    private static let outlinesMax = 128
 
     public init() {}
 
-    /// The commands run atomically: one alone, a transaction, or a script followed by its calls.
-    public mutating func uses(of commands: [[[UInt8]]], isTransaction: Bool, database: Int) -> [WorkloadSummary.Use] {
+    /// The commands run atomically: one alone, a transaction, or a script followed by its calls. Where the calls are
+    /// unknown, `scriptText` finds the text for the argument of EVAL, EVALSHA or FCALL.
+    public mutating func uses(
+        of commands: [[[UInt8]]], isTransaction: Bool, database: Int, scriptText: (([UInt8]) -> [UInt8]?)? = nil
+    ) -> [WorkloadSummary.Use] {
         var uses: [WorkloadSummary.Use] = []
         var allKeys = isTransaction ? exchange(&watchedKeys, with: []) : []
         var readKeys: Set<[UInt8]> = []
@@ -28,16 +35,24 @@ public struct WorkloadObserver {
                 else { return }
                 var keys: [[UInt8]] = []
                 command.pointee.forEachKey(arguments) { index, _ in keys.append(words[index]) }
-                allKeys += keys
                 if isTransaction, !isScript, command.managesServer {
                     managingCommand = command.pointee.fullName
                 }
                 var kind = kind(of: command, arguments, keys: keys, isAlone: commands.count == 1)
-                if isScript, command.pointee.flags.contains(.guardsScriptWrites) { readKeys.formUnion(keys) }
-                if command.pointee.flags.contains(.write), !readKeys.isDisjoint(with: keys) {
-                    kind = kind ?? .conditionalUpdate
+                let rule = command.pointee.claims(in: arguments)
+                if rule.reads { readKeys.formUnion(keys) }
+                if rule.writes, !readKeys.isDisjoint(with: keys) { kind = kind ?? .conditionalUpdate }
+                // A key that is created and then incremented is the counter of a limiter.
+                if rule == .increments { uses.removeAll { $0.kind == .lock && $0.prefixes == keys } }
+                if let scriptText, command.pointee.flags.contains(.runsScript), command.pointee.flags.mayWrite {
+                    if outlines.count > Self.outlinesMax { outlines = [:] }
+                    let outline = outlines[words[1]] ?? ScriptOutline(scriptText(words[1]))
+                    outlines[words[1]] = outline
+                    keys += outline.literalKeys
+                    kind = outline.kind
                 }
-                if let kind {
+                allKeys += keys
+                if let kind, !keys.isEmpty || !kind.isAboutKeys {
                     uses.append(
                         WorkloadSummary.Use(kind, database: database, example: words[0].text.uppercased(), keys: keys))
                 }
@@ -67,10 +82,6 @@ public struct WorkloadObserver {
     private mutating func kind(of command: Command.Reference, _ arguments: Arguments, keys: [[UInt8]], isAlone: Bool)
         -> WorkloadSummary.Kind?
     {
-        func isNamed(_ names: StaticString...) -> Bool { names.contains { arguments.isWord(0, $0) } }
-        func hasOption(from start: Int, _ names: StaticString...) -> Bool {
-            (start..<arguments.count).contains { index in names.contains { arguments.isWord(index, $0) } }
-        }
         let reach = command.pointee.reach
         if reach == .flushAll || reach == .select && !isAlone || arguments.namedDatabase(for: reach) != nil {
             return .acrossDatabases
@@ -79,17 +90,47 @@ public struct WorkloadObserver {
             watchedKeys = (watchedKeys + keys).suffix(Self.watchedKeysMax)
             return .conditionalUpdate
         }
-        guard command.pointee.flags.contains(.write) else {
-            if isNamed("zrange", "zrangebyscore", "zrevrange", "zrevrangebyscore", "lrange") { rangeKey = keys.first }
-            return nil
+        let rule = command.pointee.claims(in: arguments)
+        if rule == .readsKey { rangeKey = keys.first }
+        return rule == .removesElements && keys.first == rangeKey ? .queue : WorkloadSummary.Kind(rule)
+    }
+}
+
+/// What the text of a script reveals. It errs on the side of a claim, and so does a script without a text.
+private struct ScriptOutline {
+    private(set) var kind: WorkloadSummary.Kind?
+    /// The keys that are quoted in its calls, or their beginnings.
+    private(set) var literalKeys: [[UInt8]] = []
+
+    private static let literalKeysMax = 16
+
+    init(_ text: [UInt8]?) {
+        guard let text else {
+            kind = .conditionalUpdate
+            return
         }
-        if isNamed("setnx", "msetnx", "hsetnx") || isNamed("set", "msetex") && hasOption(from: 3, "nx") { return .lock }
-        if isNamed("delifeq") || isNamed("set", "delex") && hasOption(from: 2, "ifeq", "ifne", "ifdeq", "ifdne") {
-            return .conditionalUpdate
+        let code = text.filter { $0 > UInt8(ascii: " ") }
+        var rules: [ClaimRule] = []
+        var isOpaque = false
+        for call in code.split(separator: "call(".utf8, omittingEmptySubsequences: false).dropFirst() {
+            let parts = call.split(maxSplits: 4, omittingEmptySubsequences: false) { "'\"".utf8.contains($0) }
+            guard parts.count > 2, parts[0].isEmpty, let row = Array(parts[1]).withView(CommandTable.shared.find) else {
+                isOpaque = true
+                continue
+            }
+            rules.append(row.pointee.claims)
+            if case .byOption = row.pointee.claims,
+                Array(call).text.lowercased().replacing("\"", with: "'").contains("nx'")
+            {
+                rules.append(.createsCells)
+            }
+            if row.pointee.firstKey == 1, parts.count > 4, parts[2].elementsEqual(",".utf8),
+                !row.pointee.flags.contains(.pubsub), literalKeys.count < Self.literalKeysMax
+            {
+                literalKeys.append(Array(parts[3]))
+            }
         }
-        let pops = isNamed(
-            "lpop", "rpop", "lmpop", "lmove", "rpoplpush", "spop", "zpopmin", "zpopmax", "zmpop", "getdel")
-        return pops || command.pointee.flags.contains(.blocking) || isNamed("zrem", "lrem") && keys.first == rangeKey
-            ? .queue : nil
+        let isConditional = isOpaque || rules.contains(where: \.reads) && rules.contains(where: \.writes)
+        kind = rules.lazy.compactMap(WorkloadSummary.Kind.init).first ?? (isConditional ? .conditionalUpdate : nil)
     }
 }

@@ -56,7 +56,7 @@ final class KeyEncoder {
 
     /// Sends `value`.
     private func restore(_ key: WaitedKey, deadline: Int64?) {
-        DumpPayload.finish(&value)
+        DumpPayload.finish(&value, version: DumpPayload.oldestVersion(ofType: value.view[0]))
         commands.append("RESTORE", key.name, Array("\(deadline ?? 0)".utf8), value.array, then: ["REPLACE", "ABSTTL"])
         value.removeAll()
         value.shrink(to: 1 << 20)

@@ -11,7 +11,17 @@ public struct ComparedValue: Equatable {
     /// Kept only for --values.
     public let elements: [[[UInt8]]]
 
-    public static func == (left: ComparedValue, right: ComparedValue) -> Bool { left.fingerprint == right.fingerprint }
+    /// False for Redis before 7.0 and for KeyDB, which report and replicate a TTL instead of a deadline.
+    public var hasExactDeadline = true
+
+    private static let deadlineToleranceMilliseconds: UInt = 1000
+
+    public static func == (left: ComparedValue, right: ComparedValue) -> Bool {
+        guard left.fingerprint == right.fingerprint else { return false }
+        guard !left.hasExactDeadline || !right.hasExactDeadline, let one = left.deadline, let other = right.deadline
+        else { return left.deadline == right.deadline }
+        return max(one, 0).distance(to: max(other, 0)).magnitude <= deadlineToleranceMilliseconds
+    }
 
     /// Nil if the key has expired.
     public init?(_ key: VisibleKey, at now: Int64, isShown: Bool) {
@@ -48,7 +58,7 @@ public struct ComparedValue: Equatable {
         }
         if elements.isEmpty { return nil }
         if type != .list { elements.sort { $0[0].lexicographicallyPrecedes($1[0]) } }
-        var sum = Fingerprint(key: (UInt64(type.rawValue), UInt64(bitPattern: key.deadline ?? 0)))
+        var sum = Fingerprint(key: (UInt64(type.rawValue), 0))
         for element in elements {
             sum.combine(UInt64(element.count))
             for part in element {

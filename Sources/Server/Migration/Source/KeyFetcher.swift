@@ -11,7 +11,7 @@ public final class KeyFetcher {
     public let connection: Connection
     private var selected = 0
     /// Otherwise deadlines are computed from this machine's clock, and are not exact.
-    let hasExpireTime: Bool
+    public let hasExpireTime: Bool
 
     public struct Dump: Equatable {
         public let payload: [UInt8]

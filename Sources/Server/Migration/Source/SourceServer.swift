@@ -1,7 +1,8 @@
 /// Closes a server of the source to writes and opens it again, and lists the clients that this would shut out.
 ///
 /// A primary that demands more replicas than it can have rejects every write, and keeps its data. The demand is the
-/// former one plus a million, so any node can restore the setting, also after a crash.
+/// former one plus a million, so any node can restore the setting, also after a crash. An active replica of KeyDB
+/// ignores that demand, and is made read-only instead.
 import A2NodeState
 import A2RESP
 import A2RESPClient
@@ -18,6 +19,7 @@ public struct SourceServer {
     private static let closedMin = 1_000_000
     private static let demand = "min-replicas-to-write"
     private static let lag = "min-replicas-max-lag"
+    private static let readOnly = "replica-read-only"
     /// For a server that refuses CONFIG: thirty days.
     private static let lastingPauseMilliseconds = 30 * 86_400_000
     private static let ownNames = [SourceLink.clientName, SourceDialler.clientName, "a2-migrate", "a2-snapshot"]
@@ -26,6 +28,26 @@ public struct SourceServer {
 
     func info(_ section: String) throws(ClientError) -> InfoText {
         InfoText(try connection.call("INFO", section).text ?? "")
+    }
+
+    /// Whether an error means that the server does not offer a command to this user.
+    public static func isRefusal(_ error: String) -> Bool {
+        ["unknown command", "unknown subcommand", "noperm", "not allowed", "not supported", "disabled", "unsupported"]
+            .contains { error.lowercased().contains($0) }
+    }
+
+    /// For a value of notify-keyspace-events.
+    public static func reportsAllEvents(_ letters: String) -> Bool {
+        letters.contains("A") && (letters.contains("E") || letters.contains("K"))
+    }
+
+    /// KeyDB: it follows another server, and accepts writes too.
+    public func isActiveReplica() throws(ClientError) -> Bool { try info("replication")["role"] == "active-replica" }
+
+    /// Tries both ways of closing it, with arguments that change nothing.
+    public func canBeClosed() throws(ClientError) -> Bool {
+        if let demand = try setting(Self.demand), try set(Self.demand, to: demand) { return true }
+        return try !connection.call("CLIENT", "PAUSE", "0", "WRITE").isError
     }
 
     /// Without replicas, Sentinels, monitors and a2's own connections. Nil if the server refuses to list them.
@@ -62,8 +84,8 @@ public struct SourceServer {
             "the client \(client.address) uses database \(client.database) of \(connection.endpoint) directly")
     }
 
-    /// Those that a failover could promote.
-    func replicas() throws(ClientError) -> [Endpoint] {
+    /// Those that a failover could promote, and the peer of an active replica.
+    public func replicas() throws(ClientError) -> [Endpoint] {
         try info("replication").sections.flatMap(\.fields).filter { $0.name.hasPrefix("slave") }.compactMap { field in
             let parts = InfoText.parts(of: field.value)
             guard let host = parts.first(where: { $0.name == "ip" })?.value,
@@ -81,10 +103,14 @@ public struct SourceServer {
         try !connection.call("CONFIG", "SET", name, "\(value)").isError
     }
 
-    public func isClosed() throws(ClientError) -> Bool { try (setting(Self.demand) ?? 0) >= Self.closedMin }
+    public func isClosed() throws(ClientError) -> Bool {
+        guard try isActiveReplica() else { return try (setting(Self.demand) ?? 0) >= Self.closedMin }
+        return try connection.call("CONFIG", "GET", Self.readOnly)[Self.readOnly]?.text == "yes"
+    }
 
     /// False if the server refuses CONFIG.
     func close() throws(ClientError) -> Bool {
+        if try isActiveReplica() { return try !connection.call("CONFIG", "SET", Self.readOnly, "yes").isError }
         guard let demand = try setting(Self.demand), let lag = try setting(Self.lag) else { return false }
         // A lag of 0 turns the demand off.
         guard try set(Self.demand, to: Self.closedMin + (lag == 0 ? 0 : demand % Self.closedMin)) else { return false }
@@ -97,6 +123,9 @@ public struct SourceServer {
     }
 
     func open() throws(ClientError) {
+        if try isActiveReplica(), try isClosed() {
+            _ = try connection.reply(to: .init(words: "CONFIG", "SET", Self.readOnly, "no"))
+        }
         guard let demand = try setting(Self.demand), demand >= Self.closedMin else {
             // A server that is busy with a script refuses the question too.
             _ = try connection.reply(to: .init(words: "PING"))
@@ -108,5 +137,9 @@ public struct SourceServer {
 
     /// Returns whether the server stays closed or open after a restart.
     @discardableResult
-    func persist() throws(ClientError) -> Bool { try !connection.call("CONFIG", "REWRITE").isError }
+    func persist() throws(ClientError) -> Bool {
+        // An active replica always starts writable.
+        if try isActiveReplica() { return false }
+        return try !connection.call("CONFIG", "REWRITE").isError
+    }
 }

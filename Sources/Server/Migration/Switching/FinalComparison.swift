@@ -15,13 +15,10 @@ struct FinalComparison {
     let client: DirectClient<HostLocking>
 
     private static let batchKeysMax = 256
-    /// For Redis before 7.0, which reports and replicates a TTL instead of a deadline.
-    private static let deadlineToleranceMilliseconds: UInt = 1000
 
     /// The keys have this cluster's database numbers. Clients are held meanwhile, so it gives up after a time.
-    func requireEqual(_ keys: [WaitedKey]) throws {
+    func requireEqual(_ keys: [WaitedKey], during pause: SwitchPause) throws {
         if keys.isEmpty { return }
-        let end = SystemClock.monotonicMilliseconds + MigrationRecord.pauseMillisecondsMax
         let byDatabase = Dictionary(grouping: keys, by: \.database).sorted { $0.key < $1.key }
         for (shard, server) in zip(source.shards, source.primaries) {
             let fetcher = try KeyFetcher(server.connection)
@@ -31,7 +28,7 @@ struct FinalComparison {
                     return shard.slots.contains { $0 ~= slot }
                 }
                 for start in stride(from: 0, to: names.count, by: Self.batchKeysMax) {
-                    guard SystemClock.monotonicMilliseconds < end else {
+                    guard pause.remainingMilliseconds > 0 else {
                         throw FollowFailure.stop(
                             "the keys that change often take too long to compare: switch at a quieter time, or with "
                                 + "--no-verify")
@@ -48,15 +45,11 @@ struct FinalComparison {
         let now = SystemClock.wallMilliseconds
         client.setClock(now)
         for (name, dump) in zip(names, dumps) {
-            var copy = name.withView { name in
+            let copy = name.withView { name in
                 client.visit(Slots.partition(of: name)) { $0.key(name, database: database).dump }
             }
-            if !fetcher.hasExpireTime, let deadline = dump?.deadline, let own = copy, let ownDeadline = own.deadline,
-                deadline.distance(to: max(ownDeadline, 0)).magnitude <= Self.deadlineToleranceMilliseconds
-            {
-                copy = KeyFetcher.Dump(payload: own.payload, deadline: deadline)
-            }
-            let values = try [dump, copy].map { try $0?.comparedValue(at: now) }
+            var values = try [dump, copy].map { try $0?.comparedValue(at: now) }
+            values[0]?.hasExactDeadline = fetcher.hasExpireTime
             guard values[0] != values[1] else { continue }
             throw FollowFailure.stop(
                 "the key \(name.withView(\.quoted)) in database \(database) differs from that of the source, so writes "

@@ -91,11 +91,11 @@ final class MigrationCoordinator {
             follower = (run, try Thread.start(name: "a2-source") { Follower.follow(run, wakeUp) }, wakeUp)
         }
         record.publish(obstacle: obstacle ?? "")
-        guard case .switchOver(let isForced, let comparedKeys) = request else {
+        guard case .switchOver(let isForced, let limit, let comparedKeys) = request else {
             return MigrationHost.sleep(milliseconds: 20)
         }
         outcome = MigrationOutcome()
-        do { try switchOver(isForced: isForced, comparing: comparedKeys) } catch {
+        do { try switchOver(isForced: isForced, pauseMilliseconds: limit, comparing: comparedKeys) } catch {
             outcome.failure = "\(error)"
             if try record.state.phase == .forwarding { endRequest() }
         }
@@ -113,7 +113,7 @@ final class MigrationCoordinator {
 
     // MARK: The switch
 
-    private func switchOver(isForced: Bool, comparing keys: [WaitedKey]) throws {
+    private func switchOver(isForced: Bool, pauseMilliseconds: Int64, comparing keys: [WaitedKey]) throws {
         guard let run = follower?.run, node.cluster.source.report.isFollowing else {
             throw FollowFailure.stop("this node does not follow the source's writes at the moment")
         }
@@ -131,20 +131,22 @@ final class MigrationCoordinator {
         try requireNotifications(of: source, for: run)
         try reduceLag { try catchUp(run, with: source, milliseconds: Self.preparationMillisecondsMax) }
 
-        let start = SystemClock.monotonicMilliseconds
+        let pause = SwitchPause(limitMilliseconds: pauseMilliseconds)
         try record.enter(.freezing)
-        try record.awaitVotes()
+        try record.awaitVotes(milliseconds: pause.remainingMilliseconds)
         try source.close(isForced: isForced)
-        if faults.contains(.skipsCatchUp) { run.cancel() } else { try finishStream(of: run, source) }
-        try FinalComparison(source: source, databases: order.databases, client: record.client).requireEqual(keys)
+        try record.wait(milliseconds: pause.remainingMilliseconds, try source.makePeerCheck())
+        if faults.contains(.skipsCatchUp) { run.cancel() } else { try finishStream(of: run, source, pause) }
+        try FinalComparison(source: source, databases: order.databases, client: record.client).requireEqual(
+            keys, during: pause)
         try record.enter(.closed, barrier: record.client.versions(of: .all))
-        try record.wait(milliseconds: MigrationRecord.pauseMillisecondsMax) {
+        try record.wait(milliseconds: pause.remainingMilliseconds) {
             try record.votes().obstacle ?? keyspaces.obstacle(to: wanted)
         }
         invariant(run.isCancelled, "the cluster is about to accept writes while it still follows the source")
         try record.enter(.switched)
         outcome.warnings = source.warnings
-        outcome.pauseMilliseconds = SystemClock.monotonicMilliseconds - start
+        outcome.pauseMilliseconds = pause.elapsedMilliseconds
     }
 
     /// The source's setting may have changed since the follower began. Its copy then lacks writes, so it stops.
@@ -180,8 +182,8 @@ final class MigrationCoordinator {
     }
 
     /// From here on, no restart of the source may start a full transfer, which would delete the copy.
-    private func finishStream(of run: FollowRun, _ source: SourceControl) throws {
-        let goals = try catchUp(run, with: source, milliseconds: MigrationRecord.pauseMillisecondsMax)
+    private func finishStream(of run: FollowRun, _ source: SourceControl, _ pause: SwitchPause) throws {
+        let goals = try catchUp(run, with: source, milliseconds: pause.remainingMilliseconds)
         run.cancel()
         // Waits for a batch that has begun.
         record.client.begin()
@@ -232,13 +234,13 @@ final class MigrationCoordinator {
         }
         try reduceLag(by: copier.copyChanges)
 
-        let start = SystemClock.monotonicMilliseconds
+        let pause = SwitchPause(limitMilliseconds: node.switchPauseMillisecondsMax)
         // One member may run another's command, so none knows its last write before all have finished.
         for phase in [MigrationState.Phase.draining, .drained] where !faults.contains(.skipsLastWrites) {
             try record.enter(phase)
-            try record.awaitVotes()
+            try record.awaitVotes(milliseconds: pause.remainingMilliseconds)
         }
-        try record.wait(milliseconds: MigrationRecord.pauseMillisecondsMax) {
+        try record.wait(milliseconds: pause.remainingMilliseconds) {
             let (votes, obstacle) = try record.votes()
             let isComplete = votes.allSatisfy { $0.versions.isEmpty || record.client.hasPassed($0.versions, in: .all) }
             return isComplete ? obstacle : "this node is behind another member"
@@ -248,7 +250,7 @@ final class MigrationCoordinator {
         try source.open()
         try record.enter(.returned)
         outcome.warnings = source.warnings
-        outcome.pauseMilliseconds = SystemClock.monotonicMilliseconds - start
+        outcome.pauseMilliseconds = pause.elapsedMilliseconds
     }
 
     private func requireNoCancel() throws {

@@ -12,9 +12,6 @@ struct MigrationRecord {
     private let host: MigrationHost
     private let order: SourceOrder
 
-    /// The limit for each wait during which clients are held.
-    static let pauseMillisecondsMax: Int64 = 2000
-
     init(_ host: MigrationHost, _ order: SourceOrder) {
         self.host = host
         self.order = order
@@ -99,9 +96,18 @@ struct MigrationRecord {
         }
     }
 
-    func awaitVotes(milliseconds: Int64 = pauseMillisecondsMax) throws {
+    func awaitVotes(milliseconds: Int64) throws {
         try wait(milliseconds: milliseconds) { try votes().obstacle }
     }
+}
+
+/// The time for which a switch holds clients. All its steps share one limit.
+struct SwitchPause {
+    let limitMilliseconds: Int64
+    private let startMilliseconds = SystemClock.monotonicMilliseconds
+
+    var elapsedMilliseconds: Int64 { SystemClock.monotonicMilliseconds - startMilliseconds }
+    var remainingMilliseconds: Int64 { limitMilliseconds - elapsedMilliseconds }
 }
 
 extension MigrationState.Phase {

@@ -6,6 +6,8 @@ struct SourceControl {
     let shards: [SourceShard]
     let primaries: [SourceServer]
     private var replicas: [SourceServer] = []
+    /// The other server of a pair of active replicas.
+    private var peer: SourceServer?
     private let databases: DatabaseMap
     /// Other databases of the source are in use, so it has to stay open.
     private let isShared: Bool
@@ -16,8 +18,15 @@ struct SourceControl {
         shards = try dialler.currentShards()
         primaries = try shards.map { SourceServer(try dialler.connect(to: $0.endpoint)) }
         isShared = try primaries.contains { try $0.isShared(beside: dialler.order.databases) }
-        for endpoint in try primaries.flatMap({ try $0.replicas() }) where !isShared {
-            do { replicas.append(SourceServer(try dialler.connect(to: endpoint))) } catch { warn(ofReplica: endpoint) }
+        for endpoint in try primaries.flatMap({ try $0.replicas() }) {
+            let server = (try? dialler.connect(to: endpoint)).map(SourceServer.init)
+            if peer == nil, try server?.isActiveReplica() == true {
+                peer = server
+            } else if let server, !isShared {
+                replicas.append(server)
+            } else if !isShared {
+                warn(ofReplica: endpoint)
+            }
         }
     }
 
@@ -30,7 +39,7 @@ struct SourceControl {
     func positions() throws -> [StreamPosition?] {
         try primaries.map { server in
             let info = try server.info("replication")
-            guard info["role"] == "master" else {
+            guard info["role"] == "master" || info["role"] == "active-replica" else {
                 throw FollowFailure.stop("\(server.connection.endpoint) is not a primary")
             }
             return StreamPosition(
@@ -38,7 +47,22 @@ struct SourceControl {
         }
     }
 
-    func requireNoClient() throws { for server in primaries { try server.requireNoClient(in: databases) } }
+    func requireNoClient() throws { for server in writers { try server.requireNoClient(in: databases) } }
+
+    private var writers: [SourceServer] { (peer.map { [$0] } ?? []) + primaries }
+
+    /// Call once the source is closed. Nil when the followed server has all writes of its peer.
+    func makePeerCheck() throws -> () throws -> String? {
+        guard try primaries[0].isActiveReplica() else { return { nil } }
+        guard let end = try peer?.info("replication").integer("master_repl_offset") else {
+            throw FollowFailure.stop("the other active replica cannot be reached, and may have further writes")
+        }
+        return {
+            let info = try primaries[0].info("replication")
+            let isComplete = info["master_link_status"] == "up" && (info.integer("slave_repl_offset") ?? -1) >= end
+            return isComplete ? nil : "the source is behind its active replica"
+        }
+    }
 
     /// `isForced`: a source that stays open is no reason to fail.
     mutating func close(isForced: Bool) throws {
@@ -50,12 +74,12 @@ struct SourceControl {
         // The replicas come first, so that no failover opens the source again.
         for replica in replicas where (try? replica.close()) != true { warn(ofReplica: replica.connection.endpoint) }
         for replica in replicas { _ = try? replica.persist() }
-        for server in primaries {
+        for server in writers {
             let name = "\(server.connection.endpoint)"
             if try server.close() {
                 if try server.persist() { continue }
                 warnings.append(
-                    "\(name) cannot rewrite its configuration, and accepts writes after a restart: do not start it again"
+                    "\(name) is closed only until it restarts, because its configuration cannot keep that: shut it down soon"
                 )
             } else if try server.pauseWrites() {
                 warnings.append("\(name) refuses CONFIG, and only pauses writes until it restarts: shut it down soon")
@@ -70,7 +94,7 @@ struct SourceControl {
     }
 
     mutating func open() throws {
-        for server in primaries {
+        for server in writers {
             try server.open()
             if !isShared { try server.persist() }
         }

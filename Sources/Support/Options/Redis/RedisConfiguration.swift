@@ -28,6 +28,7 @@ public struct RedisConfiguration: Sendable {
     /// Adds to settings that have a2's own flags and variables already, and those win. Returns notes for the log.
     public func apply(to settings: inout Settings) throws(SettingsError) -> [String] {
         guard hasFile || !lines.isEmpty else { return [] }
+        try refuseActiveReplica()
         var idle = [String]()
         var errors = [SettingsError]()
         settings.redis.directory = hasFile ? lines.last { $0.name == "dir" }?.value ?? "." : "."
@@ -49,6 +50,22 @@ public struct RedisConfiguration: Sendable {
             notes.append("user directives make the ACL users local to this node; remove them to replicate users")
         }
         return notes
+    }
+
+    /// With its replicaof, such a node would be a read-only copy of the other, and without it an empty cluster of its own.
+    private func refuseActiveReplica() throws(SettingsError) {
+        guard let line = lines.last(where: { $0.name == "active-replica" }), line.value.lowercased() == "yes" else {
+            return
+        }
+        let others = lines.filter { ["replicaof", "slaveof"].contains($0.name) && $0.words.count == 2 }
+        let hosts = ["THIS-HOST"] + (others.isEmpty ? ["OTHER-HOST"] : others.map { $0.words[0] })
+        let peers = hosts.map { "\n    peer \($0):\(Settings().integer(.peerPort))" }
+        throw SettingsError(
+            place: line.source.description,
+            message: "active-replica: every a2 node accepts writes, but none links to KeyDB. Replace active-replica, "
+                + "multi-master and replicaof by these lines, with the same secret file on all nodes:"
+                + peers.joined() + "\n    peer-secret-file /etc/a2/peer-secret"
+                + "\nStart the nodes beside KeyDB, and move the data with a2 migrate. See: a2 help two-machines")
     }
 
     /// Returns whether the directive has an effect.
@@ -87,7 +104,7 @@ public struct RedisConfiguration: Sendable {
     private func translate(_ line: Line, _ settings: inout Settings) throws(ValueError) {
         switch line.name {
         case "user": settings.redis.users.append("user " + line.value)
-        case "io-threads":
+        case "io-threads", "server-threads":
             // Redis' default of 1 is no wish for a single thread.
             let count = try Option.threads.row.parse(line.value)
             if count != .integer(1) { settings.offer(count, for: .threads, from: line.source) }

@@ -15,7 +15,7 @@ public enum RedisDirective: Sendable, Equatable {
         let name = given.lowercased()
         if let row = OptionTable.row(named: Self.otherNames[name] ?? name), !row.isCommandLineOnly {
             self = .option(row.option)
-        } else if ["appendonly", "save", "io-threads", "dbfilename", "user"].contains(name) {
+        } else if ["appendonly", "save", "io-threads", "server-threads", "dbfilename", "user"].contains(name) {
             self = .translated
         } else if let refusal = Self.refusals[name] {
             self = .refused(refusal.advice, harmless: refusal.harmless)
@@ -46,6 +46,8 @@ public enum RedisDirective: Sendable, Equatable {
         "bind-source-addr": ("the system's routes choose the source address", ""),
         "tls-client-cert-file": (oneCertificate, ""), "tls-client-key-file": (oneCertificate, ""),
         "import-mode": ("keys would expire during the import; use REPLICAOF", "no"),
+        "multi-master": ("name the other nodes with peer; see a2 help two-machines", "no"),
+        "storage-provider": ("a2 keeps cold values in a tier; see a2 help tier", nil),
         "rdma-port": ("a2 has no RDMA", "0"),
     ]
 
@@ -67,6 +69,8 @@ public enum RedisDirective: Sendable, Equatable {
         "rdbchecksum", "rdbcompression", "sanitize-dump-payload", "server-cpulist", "server_cpulist", "set-proc-title",
         "socket-mark-id", "stop-writes-on-bgsave-error", "stream-node-max-bytes", "supervised",
         "tls-auto-reload-interval", "tls-client-key-file-pass", "tls-dh-params-file", "tls-prefer-server-ciphers",
+        "enable-motd", "min-clients-per-thread", "multi-master-no-forward", "scratch-file-path",
+        "server-thread-affinity",
     ]
 }
 

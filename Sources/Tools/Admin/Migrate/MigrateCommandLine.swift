@@ -3,7 +3,7 @@ import A2Options
 
 extension Subcommand {
     public static let migrate = Subcommand(
-        "migrate", "Move a running Redis or Valkey to an a2 cluster without downtime.", operands: "SOURCE",
+        "migrate", "Move a running Redis, Valkey or KeyDB to an a2 cluster without downtime.", operands: "SOURCE",
         operandsMin: 1, operandsMax: 1,
         flags: [
             CommandFlag("into", value: "URI", "The a2 node that is to follow the source for its cluster."),
@@ -22,7 +22,14 @@ extension Subcommand {
             CommandFlag(
                 "source-address", value: "HOST:PORT", "Address at which the nodes reach the source, if it differs."),
             CommandFlag("force", "Replace the keys that the receiving side has, and start the copy again."),
-            CommandFlag("ignore-obstacles", "Continue although the check has found an obstacle."),
+            CommandFlag(
+                "ignore-obstacles",
+                "Continue although the check has found an obstacle, or clients use the source directly."),
+            CommandFlag(
+                "source-wins", "Take the values of SOURCE where it differs from its active replica (KeyDB)."),
+            CommandFlag(
+                "pause", value: "TIME",
+                "Undo a switch that holds clients for longer (default: three quarters of strong-timeout)."),
             CommandFlag("no-verify", "Do not compare the keys before the switch."),
             CommandFlag(
                 "writers-stopped", "Switch although the source cannot be closed: no client writes to it directly."),

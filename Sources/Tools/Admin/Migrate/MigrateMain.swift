@@ -1,6 +1,7 @@
 /// `a2 migrate`: check, copy, forward, verify, switch. The nodes do the work, so the tool may end at any step and
 /// continues when it is run again.
 import A2Base
+import A2Commands
 import A2DataTools
 import A2Migration
 import A2NodeState
@@ -36,13 +37,16 @@ private struct MigrationRun {
     private let tool: Tool
     private let source: MigrationSource
     private let target: MigrationTarget
+    private let pause: Duration?
 
     private static let poolsShownMax = 50
+    private static let restorationMillisecondsMax: Int64 = 125_000
 
     init(_ tool: Tool) throws {
         let actions = ["check", "cancel", "back"].filter(tool.has)
         guard actions.count <= 1 else { throw UsageError("give only one of --check, --cancel and --back") }
         _ = try StrongChoice(tool.arguments.values("strong"))
+        pause = try tool.arguments.duration("pause", in: .milliseconds(1) ... .seconds(3600))
         self.tool = tool
         source = try MigrationSource(tool)
         target = try MigrationTarget(tool)
@@ -114,12 +118,20 @@ private struct MigrationRun {
         let changing = tool.has("no-verify") ? [] : try verify(server)
         step(5, "switch")
         tool.print("connections through the cluster: \(try target.forwardingClientCount())")
-        try listDirectClients(of: server)
+        if try listDirectClients(of: server), tool.has("yes"), !tool.has("writers-stopped"),
+            !tool.has("ignore-obstacles")
+        {
+            throw ToolFailure.refused(
+                "nothing was switched, because the source would reject the writes of these clients. Point them at the "
+                    + "cluster, or add --writers-stopped if they only read")
+        }
         guard confirm() else {
             return tool.print("not switched: point all clients at the cluster, then run this command again with --yes")
         }
         let indexes = try SourceIndexes(server)
-        let options = (tool.has("writers-stopped") ? ["FORCE"] : []) + (changing.isEmpty ? [] : ["COMPARE"])
+        let options =
+            (tool.has("writers-stopped") ? ["FORCE"] : [])
+            + (pause.map { ["PAUSE", "\(Int($0 / .milliseconds(1)))"] } ?? []) + (changing.isEmpty ? [] : ["COMPARE"])
         try target.run(
             ["A2.MIGRATION", "SWITCH"] + options, then: changing.flatMap { [Array("\($0.database)".utf8), $0.name] })
         let end = try awaitSwitch()
@@ -172,7 +184,8 @@ private struct MigrationRun {
     /// Returns whether there are any.
     @discardableResult
     private func listDirectClients(of server: LiveRedis) throws -> Bool {
-        let lists = try server.connections.compactMap { try SourceServer($0).directClients() }
+        let servers = try server.connections + (ActiveReplicas(server, tool)?.peers ?? [])
+        let lists = try servers.compactMap { try SourceServer($0).directClients() }
         let clients = lists.joined().filter { source.order.databases.target(of: $0.database) != nil }
         let count = lists.isEmpty ? "unknown, because it refuses CLIENT LIST" : "\(clients.count)"
         tool.print("direct connections to the source: \(count)")
@@ -205,12 +218,34 @@ private struct MigrationRun {
         guard status.phase?.stance == .forwards else {
             return tool.print("cancelled: the cluster keeps the data, and \(source.order.address) does not get it")
         }
+        try awaitKeyspaces(try StrongChoice(status.list("existing")).keyspaces)
         if try target.statuses().contains(where: { $0.reply["closed"] == nil }) {
             tool.warn("nodes of release 0.10 still accept writes to the stale copy: let no client use them")
         }
         tool.print(
             "cancelled: \(source.order.address) has the data. The cluster keeps a stale copy, which rejects writes "
                 + "until you send it REPLICAOF NO ONE")
+    }
+
+    /// The keyspaces that the move has dropped adopt their keys again after a cancellation.
+    private func awaitKeyspaces(_ former: [KeyspaceDefinition]) throws {
+        let end = SystemClock.monotonicMilliseconds + Self.restorationMillisecondsMax
+        while !former.isEmpty {
+            let open = (try target.connection.ask("A2.KEYSPACE", "LIST").elements ?? [])
+                .filter { $0["state"]?.text == "open" }
+                .map {
+                    KeyspaceDefinition(
+                        database: Int(clamping: $0["db"]?.integer ?? -1), prefix: $0["prefix"]?.bytes ?? [])
+                }
+            let missing = former.filter { definition in !open.contains { $0.covers(definition) } }
+            if missing.isEmpty { return }
+            guard SystemClock.monotonicMilliseconds < end else {
+                throw ToolFailure.refused(
+                    "the move is cancelled, but the keys of \(missing.map(\.declaration).joined(separator: ", ")) are "
+                        + "not strong again: see the node's log, and use A2.KEYSPACE ADOPT")
+            }
+            MigrationHost.sleep(milliseconds: 100)
+        }
     }
 
     private func goBack(_ status: MigrationStatus) throws {

@@ -55,11 +55,6 @@ struct MigrationCheck {
 
     private static let watchSecondsDefault = 5
     private static let findingsShownMax = 20
-    private static let claimingCommands = [
-        "setnx", "hsetnx", "watch", "lpop", "rpop", "blpop", "brpop", "lmove", "blmove", "rpoplpush", "brpoplpush",
-        "zpopmin",
-        "bzpopmin", "xreadgroup",
-    ]
 
     /// Prints what it finds.
     init(_ source: LiveRedis, into target: MigrationTarget, _ tool: Tool) throws {
@@ -71,7 +66,11 @@ struct MigrationCheck {
         let data = try SourceCheck(source, tool)
         data.print(tool)
         hasObstacles = !data.obstacles.isEmpty
-        for connection in source.connections { try checkServer(connection) }
+        for connection in source.connections {
+            try checkServer(connection)
+            try checkPermissions(connection)
+        }
+        for obstacle in try ActiveReplicas(source, tool)?.obstacles() ?? [] { report(obstacle: obstacle) }
         if source.connections.count > 1, data.calls["spublish"] != nil {
             report(obstacle: "the source uses SPUBLISH, whose messages do not reach a2's subscribers before the switch")
         }
@@ -105,6 +104,34 @@ struct MigrationCheck {
         if status.phase == nil, try SourceServer(connection).isClosed() {
             report(obstacle: "an earlier switch has closed \(connection.endpoint), so its data is out of date")
         }
+    }
+
+    /// Hosted services refuse some of the commands that a move uses. None of these trials changes anything.
+    private mutating func checkPermissions(_ connection: Connection) throws {
+        func refuses(_ words: String..., on other: Connection? = nil) throws -> Bool {
+            try (other ?? connection).call(words.map { Array($0.utf8) }).errorText.map(SourceServer.isRefusal) == true
+        }
+        let name = "\(connection.endpoint)"
+        if try refuses("PSUBSCRIBE", "*", on: try NodeAccess.connect(connection.endpoint, tool: "migrate")) {
+            report(obstacle: "\(name) refuses PSUBSCRIBE *, by which its messages reach a2's subscribers: allow it")
+        }
+        if try refuses("PSYNC", "?", "0", "FAILOVER") {
+            let events = try connection.call("CONFIG", "GET", "notify-keyspace-events").elements?.last?.text
+            let advice = "\(name) refuses PSYNC, so its notify-keyspace-events must be AE"
+            if let events, !SourceServer.reportsAllEvents(events) {
+                report(obstacle: "\(advice), and is '\(events)'")
+            } else if events == nil {
+                tool.print("note: \(advice). It refuses CONFIG too, so the node tests that with a key")
+            }
+        }
+        if try refuses("CLIENT", "UNBLOCK", "0") {
+            tool.print("note: \(name) refuses CLIENT UNBLOCK, so forwarded blocking commands are repeated every 100 ms")
+        }
+        guard !tool.has("writers-stopped"), try !SourceServer(connection).canBeClosed() else { return }
+        let text =
+            "\(name) refuses CONFIG SET and CLIENT PAUSE, so the switch cannot close it: allow one of them, or move "
+            + "all its writers and switch with --writers-stopped"
+        if tool.has("yes") { report(obstacle: text) } else { tool.print("note: \(text)") }
     }
 
     private func checkUsers() throws {
@@ -183,7 +210,7 @@ struct MigrationCheck {
             tool.print("note: \(finding.text)")
         }
         if strong.proposals == .accept {
-            strong.keyspaces = proposed
+            accept(proposed)
         } else if !verdict.findings.isEmpty {
             tool.print("strong keys solve this: add " + proposed.map(\.strongOption).joined(separator: " "))
             if strong.proposals == .ask {
@@ -194,12 +221,42 @@ struct MigrationCheck {
             tool.print(
                 "the switch will create keyspaces for " + strong.keyspaces.map(\.strongOption).joined(separator: " "))
         }
-        let seen = Set(workload.uses.map { $0.example.lowercased() })
-        let unseen = Self.claimingCommands.filter { calls[$0] != nil && !seen.contains($0) }
-        guard !unseen.isEmpty, status.phase == nil, target.survey.members.count > 1 else { return }
-        tool.print(
-            "note: the source has run \(unseen.joined(separator: ", ").uppercased()) earlier, on keys that may need --strong too"
-        )
+        let seen = Set(workload.uses.map(\.kind))
+        let unseen = calls.keys.sorted().filter { name in
+            let kind = name.withBytes(CommandTable.shared.find).flatMap { WorkloadSummary.Kind($0.pointee.claims) }
+            return kind.map { !seen.contains($0) } == true
+        }
+        guard !unseen.isEmpty, target.survey.members.count > 1, strong.proposals != .decline else { return }
+        let text =
+            "the source has run \(unseen.joined(separator: ", ").uppercased()) earlier, on keys that were not seen"
+        if strong.proposals == .accept, tool.has("yes"), !strong.keyspaces.contains(where: \.prefix.isEmpty) {
+            report(obstacle: "\(text): let those jobs run once, or name all strong keys with --strong DB:PREFIX")
+        } else {
+            tool.print("note: \(text), and that may need --strong too")
+        }
+    }
+
+    /// `--strong auto` takes no decision that costs availability beyond the keys themselves.
+    private mutating func accept(_ proposed: [KeyspaceDefinition]) {
+        let new = proposed.filter { !strong.keyspaces.contains($0) }
+        let options = proposed.map(\.strongOption).joined(separator: " ")
+        let databases = new.filter(\.prefix.isEmpty).map { "\($0.database)" }.joined(separator: ", ")
+        var prices: [String] = []
+        if !databases.isEmpty {
+            prices.append(
+                "some keys share no prefix that ends with a colon, so it would take all of database \(databases), "
+                    + "which an isolated region then cannot serve at all")
+        }
+        if !new.isEmpty, target.survey.members.count < 3 {
+            prices.append("with fewer than three nodes, strong keys are unavailable while any node is down")
+        }
+        guard prices.isEmpty else {
+            return report(
+                obstacle: "--strong auto does not decide this: \(prices.joined(separator: ", and ")). "
+                    + "Give \(options) to accept that, narrower prefixes if you know all keys that are used together, or --strong none to accept the conflicts"
+            )
+        }
+        strong.keyspaces = proposed
     }
 
     /// One node alone has no conflicts.

@@ -290,6 +290,7 @@ public struct RDBFile: ImportSource {
         progress.end()
         let libraries = reader.libraries.compactMap { $0.withView { try? LibraryText($0) } }
         report.skip("function library", count: reader.libraries.count - libraries.count)
+        report.skip("deadline of EXPIREMEMBER", count: reader.expiringMemberCount)
         report.skip("module data", count: reader.moduleRecords)
         if rules.wants(StoredCode.libraries.key) { try ImportedKey.show(libraries, body) }
         report.facts = reader.facts

@@ -41,6 +41,7 @@ public struct LiveRedis: ImportSource {
         self.tool = tool
     }
 
+    var hasExactDeadlines: Bool { shards.allSatisfy(\.fetcher.hasExpireTime) }
     var isRepeatable: Bool { false }
     public var connections: [Connection] { shards.map(\.fetcher.connection) }
 

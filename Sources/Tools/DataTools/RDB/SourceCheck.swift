@@ -25,7 +25,10 @@ public struct SourceCheck {
 
     private static let sampleKeys = 20_000
     /// Commands that operate Redis' own replication and cluster, and which no application needs from a2.
-    private static let operatingCommands = ["cluster", "failover", "sentinel", "debug", "pfselftest", "trimslots"]
+    private static let operatingCommands = [
+        "cluster", "failover", "sentinel", "debug", "pfselftest", "trimslots", "rreplay", "replping",
+        "keydb.mvccrestore",
+    ]
     /// Settings that clients notice. Their defaults are the same in a2.
     private static let carriedOptions: [Option] = [
         .maxmemory, .maxmemoryPolicy, .notifyKeyspaceEvents, .timeout, .maxclients, .protoMaxBulkLen,
@@ -34,7 +37,9 @@ public struct SourceCheck {
     public init(_ source: LiveRedis, _ tool: Tool) throws {
         for (_, fetcher) in source.shards {
             let info = try fetcher.connection.info("all")
-            version = info["valkey_version"].map { "Valkey \($0)" } ?? "Redis \(info["redis_version"] ?? "")"
+            version =
+                info["valkey_version"].map { "Valkey \($0)" }
+                ?? "\(info["mvcc_depth"] == nil ? "Redis" : "KeyDB") \(info["redis_version"] ?? "")"
             shardCount += 1
             sourceBytes += Int(clamping: min(info.integer("used_memory") ?? 0, 1 << 50))
             for field in info.section("commandstats")?.fields ?? [] where field.name.hasPrefix("cmdstat_") {
@@ -64,7 +69,7 @@ public struct SourceCheck {
 
     private static func hasCommand(_ name: String) -> Bool {
         let words = name.split(separator: "|").map(String.init)
-        guard let first = words.first, !operatingCommands.contains(first) else { return true }
+        guard let first = words.first, !operatingCommands.contains(first.lowercased()) else { return true }
         // Only the search module itself calls these.
         if first.lowercased().hasPrefix("_ft.") { return true }
         // The row of SWAPDB exists only to refuse it.

@@ -33,6 +33,10 @@ public enum ComparedSide {
             ? .dump(RDBFile(text, ImportRules(tool), tool)) : .snapshot(try SnapshotOpening.anything(text, tool))
     }
 
+    fileprivate var hasExactDeadlines: Bool {
+        if case .server(let server) = self { server.hasExactDeadlines } else { true }
+    }
+
     /// A running node is read like Redis, so that its keys can be read again.
     fileprivate func readByKey(_ tool: Tool) throws -> ComparedSide {
         guard case .snapshot(let node as NodeSnapshot) = self, !node.isSpread else { return self }
@@ -70,7 +74,12 @@ public struct ValueDiff {
         var unmatched = [WaitedKey: ComparedValue]()
         var found = [WaitedKey: Values]()
         var report = ImportReport()
-        try left.forEachKey(&report, tool) { unmatched[$0.identity] = ComparedValue($0, at: now, isShown: isShown) }
+        let isExact = left.hasExactDeadlines && right.hasExactDeadlines
+        try left.forEachKey(&report, tool) { key in
+            var value = ComparedValue(key, at: now, isShown: isShown)
+            value?.hasExactDeadline = isExact
+            unmatched[key.identity] = value
+        }
         comparedCount = unmatched.keys.count { $0.database < Limits.databasesMax }
         try right.forEachKey(&report, tool) { key in
             let values: Values = (
@@ -105,6 +114,7 @@ public struct ValueDiff {
         try server.read(keys) { key in
             let visible = key.visible
             values[visible.identity] = ComparedValue(visible, at: SystemClock.wallMilliseconds, isShown: isShown)
+            values[visible.identity]?.hasExactDeadline = server.hasExactDeadlines
         }
         return values
     }
