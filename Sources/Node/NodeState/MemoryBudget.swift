@@ -6,6 +6,11 @@ import Synchronization
 
 public struct MemoryBudget: ~Copyable, Sendable {
     @usableFromInline let limit = Atomic<Int>(0)
+    /// See `MemoryShares`.
+    private let mergedLimit = Atomic<Int>(.max / 2)
+    private let workingLimit = Atomic<Int>(.max / 2)
+    /// The size of the peers' states that wait for memory.
+    public let unmergedBytes = Atomic<Int>(0)
     private let data = Atomic<Int>(0)
     private let peak = Atomic<Int>(0)
     /// Memory of clients: incomplete requests, queued commands and replies.
@@ -129,6 +134,31 @@ public struct MemoryBudget: ~Copyable, Sendable {
         return limit > 0 && dataBytes - limit >= limit / 32
     }
 
+    /// The memory that requests and replies can take before the process reaches its limit.
+    public var spareBytes: Int { workingLimit.load(ordering: .relaxed) - dataBytes }
+
+    /// How much more data the peers may add; negative beyond the limit. A node that evicts or spills always has room.
+    /// So has one whose values wait to settle, because only the messages of its peers settle them.
+    public var roomForPeersBytes: Int {
+        let room = mergedLimit.load(ordering: .relaxed) - dataBytes
+        return makesRoom && !isExhausted || isFullOfUnsettledValues ? .max / 2 : room
+    }
+
+    /// Whether the frames of peers have to be left to a later state transfer.
+    @inline(__always)
+    public var stallsPeers: Bool { dataBytes > mergedLimit.load(ordering: .relaxed) && roomForPeersBytes < 0 }
+
+    /// A stalled node still merges small states, because only they bring the peers' deletions.
+    public func admitsState(bytes: Int) -> Bool {
+        let limit = mergedLimit.load(ordering: .relaxed)
+        return bytes <= roomForPeersBytes || bytes < limit / 1024 && -roomForPeersBytes < limit / 32
+    }
+
+    /// Whether the clients hold more than they may together, so that one of them has to be closed.
+    public var areClientsOverLimit: Bool {
+        clientBytes.load(ordering: .relaxed) > RequestMemory.sharedBytesMax(limitBytes, dataBytes, spareBytes)
+    }
+
     /// The most data that client memory pressure may evict. Client buffers are temporary, whereas an evicted key is
     /// lost on every node.
     public var evictableBytes: Int { dataBytes - limitBytes / 2 }
@@ -206,6 +236,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
 
     func adopt(_ settings: Settings) {
         limit.store(settings.integer(.maxmemory), ordering: .relaxed)
+        mergedLimit.store(settings.memoryShares.mergedBytesMax, ordering: .relaxed)
+        workingLimit.store(settings.memoryShares.workingBytesMax, ordering: .relaxed)
         samples.store(settings.integer(.maxmemorySamples), ordering: .relaxed)
         policy.store(Self.policy(named: settings.text(.maxmemoryPolicy)).rawValue, ordering: .relaxed)
         frequencyLogFactor.store(settings.integer(.lfuLogFactor), ordering: .relaxed)

@@ -16,7 +16,7 @@ public struct RequestMemory {
     private let limitBytes: Int
     private let dataBytes: Int
     private let clientBytes: Int
-    private let machineBytes: Int
+    private let spareBytes: Int
     private let makesRoom: Bool
 
     /// `countedBytes` is the part of `MemoryBudget.clientBytes` that belongs to the request itself.
@@ -24,25 +24,31 @@ public struct RequestMemory {
         limitBytes = node.memory.limitBytes
         dataBytes = node.memory.dataBytes
         clientBytes = node.memory.clientBytes.load(ordering: .relaxed) - countedBytes
-        machineBytes = node.identity.usableMemoryBytes
+        spareBytes = node.memory.spareBytes
         makesRoom = node.memory.makesRoom
     }
 
     /// The limit for memory that is freed after the request. A full node must still answer reads, so this is in
     /// addition to the data, and shared by all clients.
     public var temporaryBytesMax: Int {
-        max(limitBytes > 0 ? max(limitBytes, dataBytes) - clientBytes : bytesMaxWithoutLimit, Self.bytesMin)
+        let share = Self.sharedBytesMax(limitBytes, dataBytes, spareBytes)
+        return max(limitBytes > 0 ? share - clientBytes : bytesMaxWithoutLimit, Self.bytesMin)
+    }
+
+    /// For all clients together: half of the spare memory, because a growing buffer briefly exists twice.
+    static func sharedBytesMax(_ limitBytes: Int, _ dataBytes: Int, _ spareBytes: Int) -> Int {
+        max(min(limitBytes > 0 ? max(limitBytes, dataBytes) : .max, spareBytes / 2), 2 * bytesMin)
     }
 
     /// The limit for stored values. With an eviction policy or a tier, later writes remove the excess.
     public var valueBytesMax: Int {
-        let free = max(limitBytes - dataBytes - clientBytes, makesRoom ? limitBytes / 2 : 0)
+        let free = max(limitBytes - dataBytes - clientBytes, makesRoom ? min(limitBytes, spareBytes) / 2 : 0)
         return max(limitBytes > 0 ? free : bytesMaxWithoutLimit, Self.bytesMin)
     }
 
     /// A quarter of the free memory, because a growing buffer briefly exists twice.
     private var bytesMaxWithoutLimit: Int {
-        min(Self.defaultBytes + dataBytes, (machineBytes - dataBytes - clientBytes) / 4)
+        min(Self.defaultBytes + dataBytes, (spareBytes - clientBytes) / 4)
     }
 
     public func admits(_ demand: ReplyDemand) -> Bool {

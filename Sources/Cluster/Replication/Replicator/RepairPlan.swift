@@ -18,6 +18,8 @@ struct RepairPlan {
         var request: UInt64?
         /// More writes went missing while the request was outstanding.
         var isRenewed = false
+        /// The size of its last state, if that did not fit into memory.
+        var lackingBytes = 0
     }
 
     /// In order of partition, then link.
@@ -29,6 +31,7 @@ struct RepairPlan {
     static let aheadMilliseconds: Int64 = 1000
 
     var isEmpty: Bool { needs.isEmpty }
+    var unmergedBytes: Int { needs.reduce(0) { $0 + $1.lackingBytes } }
 
     /// `renews`: an outstanding request may predate this gap, so request again.
     mutating func insert(_ need: Need, renews: Bool = true) {
@@ -39,7 +42,9 @@ struct RepairPlan {
         if need.wanted.stamps.isEmpty { needs[position].wanted = VersionVector() }
         if !needs[position].wanted.stamps.isEmpty { needs[position].wanted.formUnion(need.wanted) }
         needs[position].isOfOrigin = needs[position].isOfOrigin || need.isOfOrigin
-        needs[position].dueMilliseconds = min(needs[position].dueMilliseconds, need.dueMilliseconds)
+        if needs[position].lackingBytes == 0 {
+            needs[position].dueMilliseconds = min(needs[position].dueMilliseconds, need.dueMilliseconds)
+        }
         if needs[position].request != nil, renews { needs[position].isRenewed = true }
     }
 
@@ -131,6 +136,7 @@ struct RepairPlan {
         if needs[index].isRenewed {
             needs[index].isRenewed = false
             needs[index].request = nil
+            needs[index].lackingBytes = 0
         } else {
             needs.remove(at: index)
         }
@@ -138,11 +144,12 @@ struct RepairPlan {
     }
 
     /// Call if the received state could not be joined yet.
-    mutating func postpone(request: UInt64, link: Int, until milliseconds: Int64) {
+    mutating func postpone(request: UInt64, link: Int, until milliseconds: Int64, lackingBytes: Int = 0) {
         guard let index = needs.firstIndex(where: { $0.request == request && $0.link == link }) else { return }
         needs[index].request = nil
         needs[index].isRenewed = false
         needs[index].dueMilliseconds = milliseconds
+        needs[index].lackingBytes = lackingBytes
     }
 
     func partition(request: UInt64, link: Int) -> Int? {

@@ -51,7 +51,7 @@ extension Replicator {
     private func acceptBatch(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
         let fetch = node.memory.hasTier ? executor.fetchColdValues(forFrames: bytes) : nil
         defer { withExtendedLifetime(fetch) {} }
-        guard let parallel, let origin = link.peerReplica, faults.isEmpty,
+        guard let parallel, let origin = link.peerReplica, faults.isEmpty, !node.memory.stallsPeers,
             let outcome = parallel.merge(bytes, beside: executor, rules: { laneRules(origin: origin, now) })
         else { return acceptWholeFrames(bytes, link, now) }
         let count = UInt64(outcome.appliedCount)
@@ -179,6 +179,10 @@ extension Replicator {
             return false
         }
         guard network.holdings.receives(header.partition) else { return true }
+        if node.memory.stallsPeers, header.partition != StoredUsers.partition {
+            leaveToState(header, link, now)
+            return true
+        }
         if network.isTooFarAhead(header.stamp, now) {
             probe("a frame is ahead of the clock")
             network.counters.framesAhead &+= 1
@@ -245,6 +249,14 @@ extension Replicator {
             return false
         }
         return true
+    }
+
+    /// A frame that waited would also hold up the deletions behind it. The partition with users and settings is exempt.
+    @inline(never)
+    private func leaveToState(_ header: FrameHeader, _ link: PeerLink, _ now: Moment) {
+        guard !executor.versions(header.partition).covers(header.stamp) else { return }
+        probe("a frame does not fit into memory")
+        need(header.partition, upTo: header.stamp, link, renews: true, now)
     }
 
     private func hold(_ header: FrameHeader, bytes: ByteView, link: PeerLink, now: Moment) {

@@ -9,6 +9,7 @@ import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2PeerWire
+import Synchronization
 
 extension Replicator {
     /// Handles a peer's version report.
@@ -91,6 +92,7 @@ extension Replicator {
 
     /// Sends the requests that are due.
     func askForStates(_ now: Moment) {
+        node.memory.unmergedBytes.store(repair.unmergedBytes, ordering: .relaxed)
         guard !repair.isEmpty else { return }
         let catchingUp = recovery.isAsking ? [] : network.peers.map(\.identity.replica).filter { isCatchingUp($0, now) }
         let waiting = postponed.union(node.parked.partitions)
@@ -141,6 +143,14 @@ extension Replicator {
         let ownBefore = executor.versions(partition)[replica]
         let source = link.receiving.question.stateSource.take()
         if node.parked.contains(partition) { return postpone(request, link, now) }
+        if partition != StoredUsers.partition, !node.memory.admitsState(bytes: link.state.pointee.count),
+            case let bytes = link.state.pointee.view.newStateBytes, !node.memory.admitsState(bytes: bytes)
+        {
+            probe("a state does not fit into memory")
+            link.state.pointee = ByteBuffer()
+            link.receiving.stagedBase = nil
+            return postpone(request, link, now, lackingBytes: bytes)
+        }
         let outcome = executor.join(
             partition, state: exchange(&link.state.pointee, with: ByteBuffer()),
             staged: link.receiving.stagedBase.take(), limit: network.latestFollowed(now),
@@ -174,9 +184,11 @@ extension Replicator {
         for other in network.downstreams { noteProgress(other, now) }
     }
 
-    private func postpone(_ request: UInt64, _ link: PeerLink, _ now: Moment) {
-        let until = now.monotonicMilliseconds + settings.timing.gapMilliseconds
-        repair.postpone(request: request, link: link.number, until: until)
+    /// A state that does not fit is requested again only rarely, and at about 30 MB a second.
+    private func postpone(_ request: UInt64, _ link: PeerLink, _ now: Moment, lackingBytes: Int = 0) {
+        let pause = lackingBytes > 0 ? 5000 + Int64(repair.unmergedBytes >> 15) : settings.timing.gapMilliseconds
+        repair.postpone(
+            request: request, link: link.number, until: now.monotonicMilliseconds + pause, lackingBytes: lackingBytes)
         link.receiving.stateRequest = nil
     }
 

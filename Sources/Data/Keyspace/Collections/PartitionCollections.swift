@@ -143,6 +143,17 @@ extension Partition {
         updateTouched(.zero, false)
     }
 
+    /// Call between two commands of a draft. Once the partition is written, they stay until the commit.
+    public mutating func returnBorrowedValues() {
+        guard draftStamp.isZero, collections.hasPending else { return }
+        // A script that has been rolled back reads all its keys twice.
+        for index in cold.borrowed.indices { cold.borrowed[index].wasReadBefore = false }
+        for collection in collections.opened where collection.pointee.loan == .repeatedRead {
+            collection.pointee.loan = .firstRead
+        }
+        settleAfterReading()
+    }
+
     @inline(never)
     private mutating func updateTouched(_ stamp: Stamp, _ isOwnFrame: Bool) {
         if !cold.borrowed.isEmpty { endBorrowingStrings(isUnchanged: false) }

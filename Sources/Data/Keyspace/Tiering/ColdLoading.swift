@@ -13,7 +13,7 @@ struct ColdKeys {
         let stub: Entry
         let database: Int
         let hash: UInt64
-        let wasReadBefore: Bool
+        var wasReadBefore: Bool
     }
 
     var borrowed: [BorrowedString] = []

@@ -21,6 +21,12 @@ public struct StateLoader {
         self.partition = partition
     }
 
+    /// False before the first piece, and for a state that began before the first write.
+    public var hasWrites: Bool { joiner != nil }
+
+    /// Necessary, but not sufficient.
+    public static func endsWithSlice(_ piece: ByteView) -> Bool { piece.raw.last == StateExport.Tag.endOfSlice }
+
     /// The first piece begins with the head.
     public mutating func load(_ piece: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(StateFailure)
     {

@@ -117,6 +117,15 @@ struct StateDocument {
     }
 }
 
+extension ByteView {
+    /// The size of this state without the names of the cells that its receiver has already.
+    public var newStateBytes: Int {
+        var nameCount = 0
+        _ = try? StateDocument(self, databases: Limits.storedDatabases) { if case .name = $0 { nameCount += 1 } }
+        return count - nameCount * (1 + MemoryLayout<UInt64>.size)
+    }
+}
+
 /// A sequential reader of a state, for tools that inspect one without joining it.
 public struct StateReader {
     public enum Item {

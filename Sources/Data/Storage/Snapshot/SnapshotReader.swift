@@ -120,6 +120,7 @@ public struct SnapshotReader: Sendable {
     public var byteCount: Int { contents.view.count }
     /// The numbers of the partitions in it, ascending.
     public var partitionNumbers: [Int] { partitions.keys.sorted() }
+    public func pieceCount(ofPartition number: Int) -> Int { Int(partitions[number]?.pieceCount ?? 0) }
     public func byteCount(ofPartition number: Int) -> Int { Int(partitions[number]?.byteCount ?? 0) }
 
     /// Visits a partition's verified pieces in order; none for a missing partition. A view is valid until `body`

@@ -6,6 +6,7 @@ import A2Health
 import A2Keyspace
 import A2NodeState
 import A2Options
+import Synchronization
 
 let resourceRules: [FindingRule] = [
     FindingRule(
@@ -40,6 +41,19 @@ let resourceRules: [FindingRule] = [
             "The node has reached maxmemory and can neither evict nor spill, so writes fail. A cache that evicts is healthy.",
         nextStep: memoryAdvice
     ) { .when($0.isMemoryFull, "it rejects writes, with \($0.memoryText)") },
+    FindingRule(
+        code: "merge-stalled", severity: .critical,
+        meaning:
+            "The writes of the peers do not fit into the memory of the process, as after a network partition in which "
+            + "each side has filled it. They wait at the peers, and this node shows old values meanwhile.",
+        nextStep: "raise memory-limit on each node, or delete keys through each; see what fills it: a2 console :memory"
+    ) { facts in
+        let waiting = facts.node.memory.unmergedBytes.load(ordering: .relaxed)
+        let amount = waiting > 0 ? ", and needs at least \(String(humanBytes: waiting)) more" : ""
+        return .when(
+            waiting > 0 || facts.node.memory.stallsPeers && facts.node.memberNodes.count > 1,
+            "it takes no data from its peers, with \(facts.memoryText)\(amount)")
+    },
     FindingRule(
         code: .memoryLow, severity: .warning,
         meaning: "The node has used 90% of maxmemory under the policy noeviction, or of the machine's without a limit.",
@@ -205,7 +219,8 @@ private func shortage(of resource: String, _ forecast: Forecast) -> [Observation
 
 extension HealthFacts {
     private var memoryLimitBytes: Int {
-        node.memory.limitBytes > 0 ? node.memory.limitBytes : node.identity.usableMemoryBytes
+        node.memory.limitBytes > 0
+            ? node.memory.limitBytes : min(settings.memoryShares.processBytes, node.identity.usableMemoryBytes)
     }
 
     private var usedBytes: Int { node.memory.usedAndPeakBytes().used }

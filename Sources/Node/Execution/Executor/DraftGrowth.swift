@@ -11,10 +11,13 @@ import A2RESP
 struct DraftGrowth {
     private var bytes: Int
 
+    /// A script mostly uses a key several times, so cold values stay loaded up to this size.
+    private static var borrowedBytesMax: Int { workLimit(4 << 20, small: 0) }
+
     /// Excludes the request's own bytes, which already count as client memory.
     init(requestBytes: Int = 0) { bytes = -requestBytes }
 
-    /// Commands that remove or read are neither counted nor rejected.
+    /// Commands that remove or read are neither counted nor rejected, unless they may load cold values.
     static func counts(_ flags: CommandFlags) -> Bool {
         !flags.isDisjoint(with: [.denyOutOfMemory, .copiesElements]) || flags.contains([.pubsub, .mayReplicate])
     }
@@ -29,6 +32,9 @@ struct DraftGrowth {
         }
         let before = Self.footprintBytes(call.context, call.partitions, named)
         run(&call)
+        if call.node.memory.hasTier, bytes > Self.borrowedBytesMax {
+            named.forEach { call.partitions[$0].pointee.returnBorrowedValues() }
+        }
         bytes += Self.footprintBytes(call.context, call.partitions, named) - before
         // A published message is buffered until the commit.
         if call.command.pointee.flags.contains(.pubsub) { bytes += call.arguments.totalBytes }

@@ -37,6 +37,9 @@ extension Executor {
                 if case .reject(let refusal) = executor.route(command, arguments, session, from: .exec) {
                     return executor.refuse(refusal, reply)
                 }
+                assert(
+                    !executor.keyspaces.writesHiddenKey(command, arguments, database: session.pointee.database),
+                    "a transaction writes the CRDT copy of a strong key")
                 // The client will be disconnected. All its writes take effect, as in Redis, but reads are pointless.
                 if reply.pointee.hasOverflowed, command.pointee.flags.contains(.readOnly) { return }
                 guard executor.interruption == nil,
@@ -83,7 +86,7 @@ extension Executor {
             manageScripts(&call)
             return nil
         }
-        if DraftGrowth.counts(command.pointee.flags) {
+        if DraftGrowth.counts(command.pointee.flags) || node.memory.hasTier && command.pointee.hasKeys {
             var measured = growth
             do {
                 let named = partition < 0 ? partitions(of: command, arguments) : PartitionSet(partition)

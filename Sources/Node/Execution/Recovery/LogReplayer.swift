@@ -108,6 +108,35 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         finishState(of: partition)
     }
 
+    /// Loads a large section in chunks, and spills in between. Each chunk ends with a slice. False if `read` fails to
+    /// give such chunks; the partition is then empty again.
+    public mutating func reload(
+        _ index: Int, inChunks read: (_ take: (ByteView) -> Bool) -> Bool
+    ) -> Bool {
+        guard isReplayed(index) else { return true }
+        let partition = partitions[index]
+        let phase = partition.pointee.phase
+        let wasStandalone = partition.pointee.isStandalone
+        var loader = StateLoader(into: partition)
+        let isRead = read { chunk in
+            guard (try? loader.load(chunk, context)) != nil else { return false }
+            guard node.memory.hasTier else { return true }
+            loader.closeCollections()
+            spill(after: index)
+            return true
+        }
+        guard isRead, loader.hasWrites, (try? loader.finish(context)) != nil else {
+            loader.abandon()
+            node.memory.withdraw(partition)
+            partition.startOver()
+            partition.pointee.phase = phase
+            if !wasStandalone { partition.pointee.startCounting() }
+            return false
+        }
+        finishState(of: index)
+        return true
+    }
+
     /// A state's collections are packed only at its end, which leaves up to half of the arena unused. The next
     /// partition should reuse that memory, or a node would need more to start than to run.
     private mutating func finishState(of index: Int) {

@@ -111,7 +111,8 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
         buffer.removeAll()
         while !isDone {
             locking.acquire(partition)
-            isDone = export.writeSlice(partitions[partition], bucketsMax: bucketsMax, into: &buffer)
+            isDone = export.writeSlice(
+                partitions[partition], bucketsMax: bucketsMax, bytesWanted: 1 << 20, into: &buffer)
             locking.release(partition)
             try write(buffer.view, true)
             export.fetchAhead()

@@ -6,6 +6,7 @@ import A2NodeState
 import A2Options
 import A2RESP
 import A2Remote
+import Synchronization
 
 extension ClientSockets {
     /// With more pending output than this, a client's next requests wait.
@@ -103,6 +104,7 @@ extension ClientSockets {
     func holdBack(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let pending = connection.pointee.unsentBytes
         connection.pointee.countMemory(on: node)
+        if node.memory.areClientsOverLimit, connection.pointee.countedBytes > 0 { closeSlowestReader() }
         census.noteOutput(bytes: pending)
         let limit = connection.pointee.outputLimit(limits.output)
         if connection.pointee.floodsUnauthenticated || limit.hardBytes > 0 && pending > limit.hardBytes {
@@ -114,6 +116,21 @@ extension ClientSockets {
             connection.pointee.overSoftLimitSinceMilliseconds = steadyMilliseconds
             hasClientOverSoftLimit = true
         }
+    }
+
+    /// Each client may have one large reply, so their sum is limited here. The other loops see to their own clients.
+    @inline(never)
+    private func closeSlowestReader() {
+        let readers = connections.slots.lazy.compactMap { $0 }.filter { $0.pointee.countedBytes > 0 }
+        // The memory may be that of unfinished requests, or of another loop's clients.
+        guard readers.reduce(0, { $0 + $1.pointee.unsentBytes }) > RequestMemory.bytesMin,
+            let largest = readers.max(by: { $0.pointee.unsentBytes < $1.pointee.unsentBytes }),
+            largest.pointee.countedBytes < node.memory.clientBytes.load(ordering: .relaxed)
+        else { return }
+        warnings.noteClosed(
+            largest, "the unread replies of all clients need too much memory", bytes: largest.pointee.unsentBytes,
+            limit: .maxmemory)
+        scheduler.closeLater(largest)
     }
 
     /// Called by the tick, because a client that neither reads nor sends causes no event.

@@ -99,7 +99,8 @@ extension ClientSockets {
             connection.pointee.isScheduled = false
             let closingBefore = scheduler.closing.count
             flush(connection)
-            if scheduler.closing.count > closingBefore { return true }
+            // The flush may also have closed another client.
+            if scheduler.closing[closingBefore...].contains(slot) { return true }
             sendDeferredPushes(connection)
             scheduler.continueReading(connection)
             if connection.pointee.runsOnceSent {

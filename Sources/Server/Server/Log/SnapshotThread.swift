@@ -117,12 +117,15 @@ final class SnapshotThread {
     }
 
     /// On busy cores a yield costs milliseconds. With one for each slice, a snapshot of nothing took more than ten seconds.
+    /// So yields take at most a fifth of the time.
     private func yieldIfDue() {
         guard SystemClock.monotonicNanoseconds >= nextYieldNanoseconds,
             log.endPosition.load(ordering: .relaxed) < hurryPosition
         else { return }
+        let start = SystemClock.monotonicNanoseconds
         Thread.yield()
-        nextYieldNanoseconds = SystemClock.monotonicNanoseconds + 250_000
+        let end = SystemClock.monotonicNanoseconds
+        nextYieldNanoseconds = end + max(250_000, 4 * (end - start))
     }
 
     /// Returns nil on success, or Redis' error reply for a failed snapshot.

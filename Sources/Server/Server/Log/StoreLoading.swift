@@ -85,6 +85,10 @@ struct StoreLoader {
     ) throws(StoreFailure) {
         var state = ByteBuffer(capacity: 1 << 20)
         for partition in stride(from: share, to: Slots.partitionCount, by: count) {
+            let isLarge = snapshot.pieceCount(ofPartition: partition) > workLimit(16, small: 2)
+            if isLarge, replayer.reload(partition, inChunks: { read(partition, of: snapshot, into: &state, $0) }) {
+                continue
+            }
             state.removeAll()
             do throws(StorageError) {
                 try snapshot.forEachPiece(ofPartition: partition) { state.append($0) }
@@ -98,6 +102,26 @@ struct StoreLoader {
                 throw .snapshot(snapshot.path, partition: partition, error)
             }
         }
+    }
+
+    /// The tools do not end their pieces with slices. Reading such a section whole also reports any damage.
+    private func read(
+        _ partition: Int, of snapshot: SnapshotReader, into chunk: inout ByteBuffer, _ take: (ByteView) -> Bool
+    ) -> Bool {
+        var isTaken = true
+        chunk.removeAll()
+        do {
+            try snapshot.forEachPiece(ofPartition: partition) { piece in
+                guard isTaken else { return }
+                chunk.append(piece)
+                guard chunk.count >= workLimit(1 << 20, small: 1 << 10), StateLoader.endsWithSlice(piece) else {
+                    return
+                }
+                isTaken = take(chunk.view)
+                chunk.removeAll()
+            }
+        } catch { return false }
+        return isTaken && (chunk.isEmpty || take(chunk.view))
     }
 }
 

@@ -87,6 +87,7 @@ extension ProcessInterface {
             if changed.contains(.maxclients), let objection = budget.objection(settings.integer(.maxclients)) {
                 return objection
             }
+            if let objection = settings.objectionToMemory(changing: changed) { return objection }
             if changed.contains(.copies), settings.copies != nil, let objection = box.objectionToCopies() {
                 return objection
             }
@@ -230,5 +231,14 @@ extension NodeIdentity {
     private static func digits(_ number: UInt64) -> String {
         let text = String(number & 0xFFFF_FFFF, radix: 16)
         return String(repeating: "0", count: 8 - text.count) + text
+    }
+}
+
+extension Settings {
+    fileprivate func objectionToMemory(changing changed: [Option]) -> ChangeError? {
+        guard let option = changed.first(where: { $0 == .maxmemory || $0 == .memoryLimit }),
+            let shortage = memoryShares.shortage, shortage.isFatal
+        else { return nil }
+        return .refused(option.name, reason: shortage.text)
     }
 }

@@ -222,6 +222,9 @@ public struct ParsedArguments: Sendable {
         if let successor = invoked.allFlags.first(where: { $0.formerName.map { "--" + $0 } == argument }) {
             return usage("\(argument) is now --\(successor.name)")
         }
+        if argument == "--depth", invoked.name == "digest" {
+            return usage("--depth is gone, because the comparison always lists the keys that differ")
+        }
         var hint = ""
         if argument.hasPrefix("--") {
             var known = invoked.allFlags.flatMap { [$0.name] + $0.aliases }

@@ -25,7 +25,7 @@ public struct Settings: Sendable {
     private var values: [OptionValue]
     private var sources: [OptionSource]
     public internal(set) var redis = RedisSettings()
-    /// The memory of the control group or the machine, of which `maxmemory` may be a percentage.
+    /// The memory of the control group or the machine; see `MemoryShares`.
     public var usableMemoryBytes = 0
 
     /// Every option at its default.
@@ -46,7 +46,11 @@ public struct Settings: Sendable {
     /// Asking for an option by the wrong type is a bug.
     public func integer(_ option: Option) -> Int {
         if option == .maxmemory, case .text(let share) = self[option] {
-            return usableMemoryBytes / 100 * (Int(share.dropLast()) ?? 0)
+            return (integer(.memoryLimit) > 0 ? integer(.memoryLimit) : usableMemoryBytes) / 100
+                * (Int(share.dropLast()) ?? 0)
+        }
+        if option == .maxmemory, source(of: option) == .standard, integer(.memoryLimit) > 0 {
+            return memoryShares.largestMaxmemoryBytes
         }
         guard case .integer(let number) = self[option] else { preconditionFailure("\(option.name) is no integer") }
         return number
@@ -167,7 +171,8 @@ extension Settings {
                 let row = option.row
                 if !seen.insert(row.name).inserted { throw .refused(change.name, reason: "duplicate parameter") }
                 let value = try result.value(of: change, for: row)
-                if value != self[row.option] {
+                // The default of maxmemory follows memory-limit, and an explicit 0 does not.
+                if value != self[row.option] || option == .maxmemory && source(of: option) == .standard {
                     result.set(row.option, value, from: .configSet)
                     options.append(row.option)
                 }

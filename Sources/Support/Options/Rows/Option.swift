@@ -14,7 +14,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
     case tlsPort, tlsCertFile, tlsKeyFile, tlsKeyFilePass, tlsCACertFile, tlsCACertDir, tlsAuthClients
     case tlsAuthClientsUser, tlsProtocols, tlsCiphers, tlsCiphersuites
-    case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, backlogBytes
+    case memoryLimit, maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, backlogBytes
     case maxmemoryClients, tierDir, tierSize
     case dataDir, fsync, snapshotAfterBytes, snapshotCompression
     case snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
@@ -50,6 +50,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "aclfile", "acllog-max-len", "acl-pubsub-default",
         "tls-port", "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-ca-cert-dir",
         "tls-auth-clients", "tls-auth-clients-user", "tls-protocols", "tls-ciphers", "tls-ciphersuites",
+        "memory-limit",
         "maxmemory", "maxmemory-policy", "maxmemory-samples", "lfu-log-factor", "lfu-decay-time", "window-bytes",
         "maxmemory-clients", "tier-dir", "tier-size",
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-compression", "snapshot-keep", "snapshot-keep-hours",

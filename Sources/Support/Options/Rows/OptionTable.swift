@@ -283,9 +283,15 @@ public enum OptionTable {
 
     private static let memoryRows = [
         OptionRow(
+            .memoryLimit, section: "memory", kind: .bytes(0...Int.max), defaultText: "0", changeable: true,
+            summary:
+                "Memory of the whole process. Near it, a node that cannot evict takes no more data from its peers. "
+                + "It refuses a maxmemory that leaves too little room, and makes the largest one the default. "
+                + "0 means that of the control group or the machine, where such a maxmemory is only a warning."),
+        OptionRow(
             .maxmemory, section: "memory", kind: .bytes(0...Int.max), defaultText: "0", changeable: true,
-            summary: "Memory limit for data and client buffers, as a size or as a percentage of the memory of the "
-                + "control group or the machine, such as 70%. Above it the node evicts keys or rejects writes. 0 sets "
+            summary: "Memory limit for data and client buffers, as a size or as a percentage of "
+                + "memory-limit, such as 70%. Above it the node evicts keys or rejects writes. 0 sets "
                 + "no limit."),
         OptionRow(
             .maxmemoryPolicy, section: "memory",

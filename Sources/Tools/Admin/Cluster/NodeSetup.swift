@@ -180,8 +180,11 @@ struct NodeSetup {
     mutating func write(_ contents: [ClusterFile: String], addresses: [String]) throws {
         fill(.advertise, .text(Endpoint(host: addresses[0], port: UInt16(settings.integer(.peerPort))).description))
         fill(.peer, .list([settings.text(.advertise)]))
-        // The rest is for the backlog, the buffers, unused parts of spans, and the system.
-        fill(.maxmemory, .text("70%"))
+        // A memory-limit implies the largest maxmemory. Without one, the system needs a part of the machine too.
+        var sized = settings
+        sized.usableMemoryBytes = ProcessFacts.usableMemoryBytes
+        let percent = sized.memoryShares.largestMaxmemoryBytes / (sized.memoryShares.processBytes / 100 + 1)
+        if settings.integer(.memoryLimit) == 0 { fill(.maxmemory, .text("\(min(max(percent, 10), 70))%")) }
         _ = RawFile.remove(FoundingMark.path(besideConfiguration: configurationPath))
         let files: [(Option, String)] = [
             (.passwordFile, "password"), (.peerSecretFile, "peer-secret"), (.tlsCertFile, "node.crt"),

@@ -134,6 +134,7 @@ struct ViewInvocation {
                 else { throw ViewUsage(description: "--\(name) needs a value: \(command.usage)") }
                 values[name] = value
             } else {
+                if text == "--watch" { throw ViewUsage(description: "--watch is now :top, which shows the lag live") }
                 throw ViewUsage(description: "unknown flag '\(text)': \(command.usage)")
             }
         }

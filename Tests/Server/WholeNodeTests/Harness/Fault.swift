@@ -20,9 +20,13 @@ enum Fault: CaseIterable, Sendable {
     /// A machine is lost for good, and nobody expels its node.
     case lose
     case brokenLink, resetConnections, slowLink, lossyLink, narrowLink
+    /// Single connections stall, so that what they carry is overtaken by all else.
+    case lateMessages
     /// The node's connections break, and no peer can open a new one to it.
     case undialable
     case stalledDisk, slowDisk, fullDisk
+    /// The limit of the process is so low that the node takes no data from its peers.
+    case tightMemory
     /// A clock is wrong by seconds, a day ahead, or an hour behind.
     case clockStep, clockLeap, clockBehind
     /// See `SimulatedCluster+Operations`.
@@ -96,8 +100,9 @@ extension SimulatedCluster {
         case .blackout: crash(members, losesPower: true) { pass(milliseconds: 100) }
         case .pause: pause(node) { pass(milliseconds: milliseconds) }
         case .isolation: isolate(node) { pass(milliseconds: milliseconds) }
-        case .brokenLink, .resetConnections, .slowLink, .lossyLink, .narrowLink:
+        case .brokenLink, .resetConnections, .slowLink, .lossyLink, .narrowLink, .lateMessages:
             disturbLink(of: node, with: fault, milliseconds: milliseconds)
+        case .tightMemory: tightenMemory(of: node, milliseconds: milliseconds)
         case .undialable: banDials(to: node, milliseconds: milliseconds)
         case .stalledDisk, .slowDisk, .fullDisk, .clockStep, .clockLeap, .clockBehind:
             disturbMachine(of: node, with: fault, milliseconds: milliseconds)
@@ -314,6 +319,18 @@ extension SimulatedCluster {
         disturbing(.singleNode, isolated: [node]) { cutting(paths(node), meanwhile) }
     }
 
+    private func tightenMemory(of node: SimulatedNode, milliseconds: Int) {
+        guard layout.evictionPolicy == nil, !layout.spills else { return }
+        disturbing(.singleNode, isolated: [node]) {
+            // This leaves about 50 KB for data.
+            client(node.id).call("CONFIG SET maxmemory 0 memory-limit 95630kb")
+            pass(milliseconds: milliseconds)
+            client(node.id).call("CONFIG SET memory-limit 0")
+            // The states that did not fit are requested again.
+            pass(milliseconds: 6000)
+        }
+    }
+
     private func disturbLink(of node: SimulatedNode, with fault: Fault, milliseconds: Int) {
         guard members.count > 1 else { return }
         let other = pick(members.filter { $0 !== node })
@@ -328,6 +345,14 @@ extension SimulatedCluster {
                 for path in affected { path.delayMicroseconds += delay }
                 pass(milliseconds: milliseconds)
                 for path in affected { path.delayMicroseconds -= delay }
+            case .lateMessages:
+                let delayMilliseconds = pick([300, 2000])
+                for _ in 0...milliseconds / delayMilliseconds {
+                    for path in affected { path.delayMicroseconds += delayMilliseconds * 1000 }
+                    pass(milliseconds: 20)
+                    for path in affected { path.delayMicroseconds -= delayMilliseconds * 1000 }
+                    pass(milliseconds: delayMilliseconds + 100)
+                }
             case .lossyLink, .narrowLink:
                 for path in affected {
                     if fault == .lossyLink {
