@@ -156,7 +156,9 @@ public struct MemoryBudget: ~Copyable, Sendable {
 
     /// Whether the clients hold more than they may together, so that one of them has to be closed.
     public var areClientsOverLimit: Bool {
-        clientBytes.load(ordering: .relaxed) > RequestMemory.sharedBytesMax(limitBytes, dataBytes, spareBytes)
+        // The request that is always granted may have a buffer of twice its size.
+        let sharedBytes = RequestMemory.sharedBytesMax(limitBytes, dataBytes, spareBytes)
+        return clientBytes.load(ordering: .relaxed) > max(sharedBytes, 2 * RequestMemory.bytesMin)
     }
 
     /// The most data that client memory pressure may evict. Client buffers are temporary, whereas an evicted key is

@@ -13,8 +13,6 @@ public struct NodeIdentity: Sendable {
     public var executable = ""
     public var configurationFile = ""
     public var physicalMemoryBytes = 0
-    /// The same, or the container's limit if that is lower.
-    public var usableMemoryBytes = Int.max
     public var loopCount = 1
     /// "epoll", as INFO's multiplexing_api.
     public var pollingInterface = "epoll"

@@ -37,7 +37,7 @@ public struct RequestMemory {
 
     /// For all clients together: half of the spare memory, because a growing buffer briefly exists twice.
     static func sharedBytesMax(_ limitBytes: Int, _ dataBytes: Int, _ spareBytes: Int) -> Int {
-        max(min(limitBytes > 0 ? max(limitBytes, dataBytes) : .max, spareBytes / 2), 2 * bytesMin)
+        max(min(limitBytes > 0 ? max(limitBytes, dataBytes) : .max, spareBytes / 2), bytesMin)
     }
 
     /// The limit for stored values. With an eviction policy or a tier, later writes remove the excess.

@@ -269,7 +269,8 @@ extension EndToEnd {
             try redis.texts("CONFIG RESETSTAT")
             let directory = try TemporaryDirectory()
             let tool = try ChildProcess(
-                try TestEnvironment.a2Binary(), (line + " --yes").split(separator: " ").map(String.init),
+                try TestEnvironment.a2Binary(),
+                (line + " --yes --writers-stopped").split(separator: " ").map(String.init),
                 outputPath: directory.file("out"))
             var count: Int64 = 0
             try eventually("the source rejects writes", { tool.output }) {

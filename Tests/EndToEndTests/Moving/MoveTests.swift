@@ -111,7 +111,7 @@ extension EndToEnd {
             }
             try eventually("it is written") { try node.texts("SET \(foreign ?? 0) old") == ["OK"] }
             #expect(try redis.call("EVAL", Self.filling, "0").isNull)
-            let line = "migrate \(source.address) --into \(mesh.address(0)) --watch 0 --yes"
+            let line = "migrate \(source.address) --into \(mesh.address(0)) --watch 0 --yes --writers-stopped"
             #expect(try runTool(line).output.contains("Add --force"))
             let reply = try node.texts("REPLICAOF 127.0.0.1 \(source.port)")
             try #require(reply == ["OK"])

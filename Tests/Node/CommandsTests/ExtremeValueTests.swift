@@ -55,10 +55,10 @@ import Testing
     }
 
     private func node(seed: UInt64) -> NodeHarness {
-        var identity = NodeIdentity()
+        var settings = Settings()
         // So that the largest offsets are refused, and cost no time.
-        identity.usableMemoryBytes = 1
-        let harness = NodeHarness(seed: seed, databaseCount: Limits.storedDatabases, identity: identity)
+        settings.usableMemoryBytes = 1
+        let harness = NodeHarness(seed: seed, settings: settings, databaseCount: Limits.storedDatabases)
         fill(harness)
         return harness
     }

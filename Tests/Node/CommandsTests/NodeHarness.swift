@@ -43,7 +43,7 @@ final class NodeHarness {
 
     init(
         seed: UInt64 = 1, settings: Settings = Settings(), process: ProcessInterface = ProcessInterface(),
-        databaseCount: Int = 16, identity: NodeIdentity = NodeIdentity(), log: LogBuffer? = nil,
+        databaseCount: Int = 16, log: LogBuffer? = nil,
         coldStore: ColdStore? = nil
     ) {
         let pages = PageSource.heap(coldStore: coldStore)
@@ -61,7 +61,7 @@ final class NodeHarness {
             replica: replica, commands: .shared, databaseCount: databaseCount, partitions: partitions,
             backlog: Backlog(capacity: 1 << 20, memory: backlogMemory, log: log), statistics: [statistics],
             settings: settings,
-            identity: identity, process: process)
+            identity: NodeIdentity(), process: process)
         executor = Executor(node: node, locking: locking, statistics: statistics, random: SeededRandom(seed: seed))
         executor.context.pointee.nowMilliseconds = 1_800_000_000_000
         session = .allocate(capacity: 1)

@@ -14,10 +14,9 @@ import Testing
     /// Both bounds come to `RequestMemory.bytesMin`. Every request below asks for 100 MB or more.
     private func node(_ bound: Bound) -> NodeHarness {
         var settings = Settings()
-        var identity = NodeIdentity()
         if bound == .maxmemory { settings.set(.maxmemory, .integer(8 << 20), from: .configSet) }
-        if bound == .machine { identity.usableMemoryBytes = 64 << 20 }
-        let harness = NodeHarness(settings: settings, databaseCount: Limits.storedDatabases, identity: identity)
+        if bound == .machine { settings.usableMemoryBytes = 64 << 20 }
+        let harness = NodeHarness(settings: settings, databaseCount: Limits.storedDatabases)
         let setup = [
             ["SET", "string", Self.large], ["SET", "inline", String(Self.large.prefix(10_000))],
             ["SADD", "set", Self.large], ["HSET", "hash", Self.large, "1", "a", String(Self.large.prefix(10_000))],

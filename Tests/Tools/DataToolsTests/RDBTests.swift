@@ -107,7 +107,7 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
         #expect(refusal(dump([], magic: "REDIS0099")) == "[]")
         #expect(refusal(dump([28] + string("k"), magic: "REDIS0014")).contains("the key \"k\" is an array"))
         #expect(refusal(dump([8] + string("k"))).contains("a value of type 8, which this build does not know"))
-        #expect(refusal(dump([0] + string("k") + [0xC4])).contains("unknown encoding 4"))
+        #expect(refusal(dump([0] + string("k") + [0xC4])).contains("encoding or compression 4"))
         // Gigabytes that are not there are never made room for.
         #expect(refusal(dump([0] + string("k") + [0x81, 0, 0, 0, 0, 0x1F, 0, 0, 0])).contains("is truncated"))
         #expect(refusal(dump([0] + string("k") + [0x80, 0xFF, 0xFF, 0xFF, 0xFF])).contains("but the limit is"))

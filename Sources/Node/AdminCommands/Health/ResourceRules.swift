@@ -219,8 +219,7 @@ private func shortage(of resource: String, _ forecast: Forecast) -> [Observation
 
 extension HealthFacts {
     private var memoryLimitBytes: Int {
-        node.memory.limitBytes > 0
-            ? node.memory.limitBytes : min(settings.memoryShares.processBytes, node.identity.usableMemoryBytes)
+        node.memory.limitBytes > 0 ? node.memory.limitBytes : settings.memoryShares.processBytes
     }
 
     private var usedBytes: Int { node.memory.usedAndPeakBytes().used }

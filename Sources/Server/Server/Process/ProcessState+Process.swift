@@ -223,7 +223,6 @@ extension NodeIdentity {
         executable = ProcessFacts.executablePath
         configurationFile = configurationPath ?? ""
         physicalMemoryBytes = ProcessFacts.physicalMemoryBytes
-        usableMemoryBytes = ProcessFacts.usableMemoryBytes
         self.loopCount = loopCount
     }
 

@@ -48,13 +48,19 @@ struct UndoTarget {
         _ = try connection.ask("WAITAOF", "1", "0", "\(Self.patienceMilliseconds)")
     }
 
+    /// Known before the history is read, which a node with a full disk may have given up.
+    var fullDisk: String? { fullDisk(in: info) }
+
+    private func fullDisk(in info: InfoText) -> String? {
+        info["a2_disk_full"] == "1"
+            ? "the disk of \(connection.endpoint) is full: free space, or choose another node with --into" : nil
+    }
+
     /// The reason the undo would fail partway, or nil.
     func obstacle(to plan: UndoPlan, isForced: Bool) throws -> String? {
         let info = try connection.info()
         let name = "\(connection.endpoint)"
-        if info["a2_disk_full"] == "1" {
-            return "the disk of \(name) is full: free space, or choose another node with --into"
-        }
+        if let fullDisk = fullDisk(in: info) { return fullDisk }
         if info["loading"] == "1" { return "\(name) is still loading: wait, or choose another node with --into" }
         if let gate = info["a2_write_gate"], !gate.isEmpty { return "\(name) rejects writes: \(gate)" }
         if try connection.call("SELECT", "\(plan.highestDatabase)", timeoutMilliseconds: 30_000).isError {

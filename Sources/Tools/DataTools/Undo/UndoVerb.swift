@@ -101,6 +101,7 @@ public enum UndoVerb {
         throws
         -> (ClusterHistory, [KeyspaceHistory], moment: UndoMoment)
     {
+        if let fullDisk = target?.fullDisk { throw refusal(fullDisk) }
         func search(_ history: ClusterHistory) throws -> (ClusterHistory, [KeyspaceHistory], moment: UndoMoment) {
             let keyspaces = try history.keyspaces(keys.overlaps)
             return (history, keyspaces, try UndoMoment.find(request, in: history.archives, keyspaces, tool))
