@@ -127,6 +127,8 @@ extension QuotaHandle {
     @inline(never)
     private func lookForGivers() {
         account.demand.nextLookMilliseconds = now.steady + 50
+        // After a look in advance the next shortage is news, so that it does not wait for the next look.
+        if !isHungry { account.demand.hunger.amount = 0 }
         guard !account.demand.isAsking, !chooseGivers().isEmpty else { return }
         account.demand.question = .wanted
         coordinator.call(for: account.key)
