@@ -95,6 +95,24 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A new backup does not cover a past of which a young keyspace has dropped its history") func youngKeyspace() {
+        let options = quick + ["snapshot-keep=1", "snapshot-keep-hours=0", "snapshot-after-bytes=1gb"]
+        simulate(Layout(regions: [1], hasSmallLimits: true, options: options)) { cluster in
+            cluster.scheduleBackups()
+            cluster.store.trouble = (.away, nil)
+            cluster.ask(cluster[1], "A2.KEYSPACE CREATE s PREFIX s:")
+            cluster.ask(cluster[1], "SET s:k early")
+            let time = cluster.moment()
+            for _ in 0..<40 {
+                cluster.ask(cluster[1], "SET s:k " + String(repeating: "v", count: 8000))
+                cluster.pass(milliseconds: 200)
+            }
+            cluster.crash([cluster[1]], losesPower: false) { cluster.store.trouble = nil }
+            cluster.awaitBackup()
+            cluster.expectTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
+        }
+    }
+
     @Test("The times around a conversion can be restored, also if a member dies before its cleanup") func conversion() {
         simulate(three) { cluster in
             cluster.ask(cluster[1], "MSET v:k 1 v:gone 1")

@@ -58,10 +58,14 @@ public struct LiveDirectory {
             uniqueKeysWithValues: present.map { ($0.description, cursors[Self.folder($0)]?.snapshotNumbers.last ?? 0) })
     }
 
-    /// Whether the first listing has all history since its time, at which `keyspaceSnapshots` were these.
+    /// Whether the first listing has all history since its time, at which `keyspaceSnapshots` were these. A keyspace that
+    /// they lack may have begun since, and so is needed from its beginning.
     public func hasHistory(since snapshots: [String: UInt64]) -> Bool {
-        reachesBack
-            && snapshots.allSatisfy { cursors["\(StrongPaths.rootName)/\($0)/"]?.snapshotNumbers.contains($1) == true }
+        let unknown = listedKeyspaces.map { ($0.description, UInt64(0)) }
+        return reachesBack
+            && snapshots.merging(unknown, uniquingKeysWith: { known, _ in known }).allSatisfy {
+                cursors["\(StrongPaths.rootName)/\($0)/"]?.snapshotNumbers.contains($1) == true
+            }
     }
 
     /// Whether a listing can contain the path. Paths from a client, a node or a backup have to pass this.
