@@ -65,6 +65,20 @@ private let start = PartitionBench.start
         #expect(nodes[1].shown("k") == "nil until -")
     }
 
+    @Test("Keys whose stamps their sender has raised take no more memory than there, and are passed on raised")
+    func raisedStamps() {
+        let nodes = pair()
+        for index in 0..<500 { nodes[0].set("key\(index)", "value", Int64(index)) }
+        let firstStamp = nodes[0].sent[0].stamp
+        nodes[1].set("later", "value", 900)
+        _ = nodes[0].take(from: nodes[1])
+        #expect(nodes[0].partition.pointee.resurrectedKeys.mayContain(firstStamp))
+        let empty = pair()[2]
+        #expect(empty.take(from: nodes[0]) == .joined(keysChanged: 501))
+        #expect(empty.partition.pointee.usedBytes < nodes[0].partition.pointee.usedBytes * 5 / 4)
+        #expect(empty.partition.pointee.resurrectedKeys.mayContain(firstStamp))
+    }
+
     @Test("A write that a cut never covered does not settle until a later one does")
     func strangersUnderACut() {
         let nodes = pair()

@@ -37,6 +37,14 @@ public struct KeyState: Equatable, Sendable {
     /// Notes a later record that left no visible effect.
     public mutating func raiseModified(to stamp: Stamp) { modified = max(modified, stamp) }
 
+    /// The state before `raiseModified`, if that had a `compact` form.
+    public var unraised: KeyState? {
+        guard let dot = cell.bases.first?.dot, !dot.isZero, dot < modified else { return nil }
+        var state = self
+        state.modified = dot
+        return state.compact == nil ? nil : state
+    }
+
     /// No state is left, so the key can be dropped.
     public var isBlank: Bool { cell.isBlank && lifetime.isBlank }
 

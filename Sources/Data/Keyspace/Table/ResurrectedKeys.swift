@@ -49,13 +49,13 @@ struct ResurrectedKeys {
     /// Call when inserting a key that was absent.
     @inline(__always)
     mutating func noteInsert(_ stamp: Stamp) {
-        if stamp < latestRemoval { noteReturn(stamp) }
+        if stamp < latestRemoval { noteReturn(stamp, after: latestRemoval) }
     }
 
     @inline(never)
-    private mutating func noteReturn(_ stamp: Stamp) {
+    mutating func noteReturn(_ stamp: Stamp, after removal: Stamp) {
         present.first = min(present.first, stamp)
-        present.removal = latestRemoval
+        present.removal = max(present.removal, removal)
     }
 
     /// Keys with stamps from this one on were kept, but the latest remove may cover writes to them that never arrived.

@@ -176,10 +176,19 @@ struct StateJoiner {
             let handle = partition.handle(place, context)
             note(place)
             seenAhead.formUnion(state.latestParts { !head.context.versions.covers($0) })
-            join(state, handle, rule)
+            join(unraised(state), handle, rule)
         case .name(let hash):
             if keepsNames, !faults.contains(.joinClearsUnsent) { names.insert(hash) }
         }
+    }
+
+    /// A sender raises the stamps of all cells in its range of `ResurrectedKeys`. Kept in each cell, that would take three
+    /// times the sender's memory until the stamp is stable, so the local range takes it over.
+    private func unraised(_ state: KeyState) -> KeyState {
+        guard !partition.pointee.isStandalone, state.modified > partition.pointee.settleCut, let plain = state.unraised
+        else { return state }
+        partition.pointee.resurrectedKeys.noteReturn(plain.modified, after: state.modified)
+        return plain
     }
 
     /// Notes plain cells installed as a whole collection. `stamps` has the latest of each replica.
