@@ -3,11 +3,12 @@
 ///     value = module id, 5, the JSON text as a string, 0
 ///
 /// The id spells the type's name in its high 54 bits, and has the version of the encoding in the rest. Redis up to 8.6 and
-/// Valkey write version 3. Redis 8.8 writes a binary form, which a2 does not read.
+/// Valkey write version 3. Redis 8.8 writes version 4, in which the string is a `BinaryDocument`.
 import A2Base
 
 public enum RDBDocument {
     static let moduleID: UInt64 = 0x45E2_5238_DF91_2C03
+    static let binaryModuleID = moduleID + 1
     static let stringMarker = 5
     static let endMarker = 0
 
@@ -25,6 +26,6 @@ public enum RDBDocument {
     public static func hasUnknownEncoding(payload: ByteView) -> Bool {
         var reader = ByteReader(payload)
         guard reader.byte() == 7, let id = RDBString.readLength(&reader).map(UInt64.init) else { return false }
-        return isDocument(moduleID: id) && id != moduleID
+        return isDocument(moduleID: id) && id != moduleID && id != binaryModuleID
     }
 }

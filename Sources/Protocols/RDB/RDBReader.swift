@@ -182,15 +182,21 @@ public final class RDBReader {
 
     private func readModuleValue() throws(RDBFailure) -> RDBItem {
         let id = try length()
-        guard id == RDBDocument.moduleID else {
+        guard id == RDBDocument.moduleID || id == RDBDocument.binaryModuleID else {
             try skipModuleValues()
             return .unsupported(
-                RDBDocument.isDocument(moduleID: id) ? "JSON document in a binary form" : "module value")
+                RDBDocument.isDocument(moduleID: id) ? "JSON document in an unknown form" : "module value")
         }
         guard try length() == RDBDocument.stringMarker else { throw damaged("the document \(name.quoted) has no text") }
         try readString(into: &string)
-        parts.append(string.view)
         try skipModuleValues()
+        if id == RDBDocument.binaryModuleID {
+            guard let text = BinaryDocument.text(of: string.view) else {
+                return .unsupported("JSON document that is invalid or nested too deeply")
+            }
+            string = text
+        }
+        parts.append(string.view)
         return .collection(.json, partsPerElement: 1)
     }
 
