@@ -3,8 +3,8 @@
 extension Double {
     /// Parses a decimal as strtod does. Nil for invalid input, NaN, overflow to infinity and underflow to zero.
     public init?(text: ByteView) {
-        if let short = Self(short: text) {
-            self = short
+        if let plain = PlainDecimal(text) {
+            self = plain.double
             return
         }
         guard let precise = LongDouble(text: text), let value = Double(text.string) else { return nil }
@@ -12,38 +12,70 @@ extension Double {
         self = value
     }
 
-    /// The fast path, for so few digits that double arithmetic rounds correctly. Covers nearly every score.
-    private init?(short text: ByteView) {
-        guard text.count > 0, text.count <= 17 else { return nil }
-        let isNegative = text.start[0] == UInt8(ascii: "-")
+    /// An integer with the same sort order. Both zeros map to the same value.
+    @inline(__always)
+    public var orderedBits: UInt64 {
+        let bits = (self + 0).bitPattern
+        return bits >> 63 == 1 ? ~bits : bits | 1 << 63
+    }
+}
+
+/// A decimal of up to 19 digits without an exponent, which integer arithmetic converts exactly. Nearly every score is
+/// one, and so are the numbers of an embedding.
+public struct PlainDecimal {
+    private var digits: UInt64 = 0
+    private var decimals = 0
+    private let isNegative: Bool
+
+    /// The highest power of five that has 64 bits.
+    private static var decimalsMax: Int { 27 }
+    private static let powersOfFive = Array(sequence(first: 1 as UInt64) { $0 &* 5 }.prefix(decimalsMax + 1))
+
+    public init?(_ text: ByteView) {
+        guard text.count > 0, text.count <= Self.decimalsMax else { return nil }
+        isNegative = text.start[0] == UInt8(ascii: "-")
         let first = isNegative ? 1 : 0
-        var magnitude: UInt64 = 0
         var point = -1
         for index in first..<text.count {
             let digit = text.start[index] &- 48
-            if digit < 10 {
-                magnitude = magnitude &* 10 &+ UInt64(digit)
+            if digit < 10, digits < 1_000_000_000_000_000_000 {
+                digits = digits &* 10 &+ UInt64(digit)
             } else if text.start[index] == UInt8(ascii: "."), point < 0 {
                 point = index
             } else {
                 return nil
             }
         }
-        guard text.count - first > (point < 0 ? 0 : 1), magnitude <= 1 << 53 else { return nil }
-        var value = Double(Int64(truncatingIfNeeded: magnitude))
-        if point >= 0 { value /= Self.powersOfTen[text.count - 1 - point] }
-        self = isNegative ? -value : value
+        guard text.count - first > (point < 0 ? 0 : 1) else { return nil }
+        if point >= 0 { decimals = text.count - 1 - point }
     }
 
-    /// Exactly representable as doubles.
-    private static let powersOfTen: [Double] = [
-        1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17,
-    ]
+    public var double: Double { isNegative ? -Self.double(digits, decimals) : Self.double(digits, decimals) }
 
-    /// An integer with the same sort order. Both zeros map to the same value.
-    @inline(__always)
-    public var orderedBits: UInt64 {
-        let bits = (self + 0).bitPattern
-        return bits >> 63 == 1 ? ~bits : bits | 1 << 63
+    /// The double that is nearest to `digits / 10^decimals`.
+    private static func double(_ digits: UInt64, _ decimals: Int) -> Double {
+        if decimals == 0 || digits == 0 { return Double(digits) }
+        let divisor = powersOfFive[decimals]
+        // The quotient gets 63 or 64 bits, and its lowest stands for the remainder, so that it rounds only once.
+        let dividend = UInt128(digits << digits.leadingZeroBitCount) << 63
+        let (quotient, remainder) = (divisor << divisor.leadingZeroBitCount).dividingFullWidth(
+            (UInt64(truncatingIfNeeded: dividend >> 64), UInt64(truncatingIfNeeded: dividend)))
+        let exponent = divisor.leadingZeroBitCount - digits.leadingZeroBitCount - 63 - decimals
+        return Double(quotient | min(remainder, 1)) * Double(bitPattern: UInt64(1023 + exponent) << 52)
+    }
+
+    /// Whether its fraction is the shortest that reads as this double, and the nearest of that length. False in a tie.
+    public var isShortest: Bool {
+        guard decimals > 0, digits % 10 != 0 else { return false }
+        // A double keeps any fifteen digits.
+        if digits < 1_000_000_000_000_000 { return true }
+        let value = Self.double(digits, decimals)
+        guard Self.double(digits / 10, decimals - 1) != value, Self.double(digits / 10 + 1, decimals - 1) != value,
+            case let shift = 52 - value.exponent - decimals, 1..<128 ~= shift
+        else { return false }
+        // The exact value of the double, times 10^decimals, is `scaled / 2^shift`.
+        let scaled = UInt128(value.significandBitPattern | 1 << 52) * UInt128(Self.powersOfFive[decimals])
+        let half = UInt128(1) << (shift - 1)
+        return (scaled + half) >> shift == UInt128(digits) && (scaled + half - 1) >> shift == UInt128(digits)
     }
 }

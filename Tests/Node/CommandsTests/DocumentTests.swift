@@ -66,6 +66,61 @@ import Testing
         #expect(harness("JSON.SET", "copy", "$", harness.text("JSON.GET", "k")) == "+OK")
     }
 
+    @Test(
+        "A large object and a large array stay right through edits, a rollback and a new value",
+        arguments: [false, true])
+    func directories(hasPeers: Bool) {
+        if hasPeers { Self.withPeers(harness) }
+        func document(_ prefix: String) -> String {
+            let members = (0..<700).map { "\"\(prefix)\($0)\":\($0)" }.joined(separator: ",")
+            return "{\(members),\"list\":\(Array(0..<2000))}"
+        }
+        _ = harness("JSON.SET", "k", "$", document("a"))
+        #expect(harness.text("JSON.GET", "k", "$['a699','a0','a700']") == "[699,0]")
+        #expect(harness.text("JSON.GET", "k", "$.list[1999,16,2000]") == "[1999,16]")
+        for line in ["SET k $.a5 1", "SET k $.new 1", "DEL k $.a6", "DEL k $.a7", "SET k $.a7 2", "DEL k $.list[3]"] {
+            #expect(!harness.line("JSON." + line).hasPrefix("-"))
+        }
+        #expect(harness("JSON.OBJLEN", "k") == ":701")
+        #expect(harness.text("JSON.GET", "k", "$['a5','a6','a7']") == "[1,2]")
+        #expect(harness.text("JSON.GET", "k", "$.list[1998]") == "[1999]")
+        let script = """
+            for _, text in ipairs(ARGV) do
+                redis.call('JSON.SET', 'k', '$', text)
+                assert(redis.call('JSON.GET', 'k', '$.' .. text:sub(3, 3) .. '600') == '[600]')
+            end
+            return 1
+            """
+        #expect(harness("EVAL", script, "1", "k", document("b"), document("c")) == ":1")
+        #expect(harness.text("JSON.GET", "k", "$['a600','b600','c601']") == "[601]")
+    }
+
+    @Test("Inserts between the two latest elements lengthen the names slowly", arguments: [false, true])
+    func middleInserts(isList: Bool) {
+        Self.withPeers(harness)
+        _ = harness.line(isList ? "RPUSH l a b" : "JSON.SET l $ [-1,-2]")
+        var model = isList ? ["a", "b"] : ["-1", "-2"]
+        for number in 0..<600 {
+            let index = number / 2 + 1
+            _ = harness.line(
+                isList ? "LINSERT l BEFORE \(model[index]) \(number)" : "JSON.ARRINSERT l $ \(index) \(number)")
+            model.insert("\(number)", at: index)
+        }
+        let expected =
+            isList
+            ? "*602|" + model.map { "$\($0.count)|\($0)" }.joined(separator: "|")
+            : "[" + model.joined(separator: ",") + "]"
+        #expect((isList ? harness.line("LRANGE l 0 -1") : harness.text("JSON.GET", "l")) == expected)
+        #expect((Int(harness.line("MEMORY USAGE l SAMPLES 0").dropFirst()) ?? .max) < 200_000)
+    }
+
+    @Test("A small document allows a path little work") func smallDocument() {
+        _ = harness("JSON.SET", "k", "$", String(repeating: "[1,", count: 40) + "1" + String(repeating: "]", count: 40))
+        #expect(harness("JSON.TYPE", "k", "$..*..*..*..*").hasPrefix("-ERR the path needs too many steps"))
+        #expect(harness.text("JSON.GET", "k", "FORMAT", "STRING", "$[0]") == "[1]")
+        #expect(harness("JSON.GET", "k", "FORMAT", "EXPAND", "$").contains("FORMAT EXPAND"))
+    }
+
     @Test("The work of a path and the size of a reply are bounded")
     func bounds() {
         #expect(harness("CONFIG", "SET", "maxmemory", "4mb") == "+OK")

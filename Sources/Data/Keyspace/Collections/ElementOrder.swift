@@ -16,10 +16,13 @@ struct ElementOrder: ~Copyable {
     /// For a hash: fields with a deadline up to this time are hidden.
     var hiddenUpToMilliseconds = Int64.min
     var survivors = SurvivingFields()
-    var footprintBytes: Int { MemoryLayout<ElementOrder>.stride + tree.footprintBytes }
+    /// For a document.
+    var directories = CellDirectories()
+    var footprintBytes: Int { MemoryLayout<ElementOrder>.stride + tree.footprintBytes + directories.footprintBytes }
 
     fileprivate mutating func removeAll(isKnown: Bool, _ ownedBytes: inout Int) {
-        ownedBytes -= tree.footprintBytes
+        ownedBytes -= tree.footprintBytes + directories.footprintBytes
+        directories = CellDirectories()
         tree = OrderedTree()
         changed.removeAll()
         self.isKnown = isKnown
@@ -71,6 +74,9 @@ extension UnsafeMutablePointer<Collection> {
     @inline(__always)
     func unorder(_ entry: Entry, _ ownedBytes: inout Int) {
         guard let order = pointee.order, entry.isOrdered else { return }
+        if order.pointee.directories.footprintBytes > 0 {
+            order.pointee.directories.forget(cell: pointee.storage.hash(of: entry.key), &ownedBytes)
+        }
         if order.pointee.isKnown {
             let before = order.pointee.tree.footprintBytes
             let isFound = order.pointee.tree.remove(order.pointee.tree.firstItem(ifOf: entry) ?? item(entry))

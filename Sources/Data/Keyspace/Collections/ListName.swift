@@ -14,6 +14,8 @@ public enum ListName {
     private static let end: UInt8 = 2
     private static let behind: UInt8 = 3
     private static let stampBytes = 8
+    /// Below three common steps, names only use the steps of writes.
+    private static let deepBytes = 30
 
     /// Writes a new name between those of two neighbours, either of which may be missing. `number` increases with each
     /// element that the frame adds.
@@ -26,6 +28,14 @@ public enum ListName {
             return compose(into: &name, prefix: .empty, side: before, stamp: stamp, number: number)
         }
         let shared = sharedBytes(left, right)
+        if shared >= deepBytes, let left, let right, let middle = middleStep(left, right, at: shared) {
+            name.removeAll()
+            name.append(left.slice(0, shared))
+            name.reserve(2 * SequenceName.bytesMax)
+            name.commit(write(middle, to: name.writable) - 1)
+            name.commit(write(Step(toward: .right, stamp, number: number), to: name.writable))
+            if isBetween(name.view, left, right) { return }
+        }
         var leftDepth = shared
         var rightDepth = shared
         while true {
@@ -48,6 +58,26 @@ public enum ListName {
     /// generates the same names.
     public static func write(to name: inout ByteBuffer, number: UInt64) {
         compose(into: &name, prefix: .empty, side: behind, stamp: .zero, number: number)
+    }
+
+    /// A step that no write has made, halfway between those in which the neighbours first differ. Nil if these are adjacent.
+    ///
+    /// Inserts that always fall between the two latest would add a step each. Halving lets a hundred of them share one.
+    private static func middleStep(_ left: ByteView, _ right: ByteView, at depth: Int) -> Step? {
+        func step(of name: ByteView) -> Step? {
+            onlyStep(of: name.slice(depth, next(name, depth) - depth), isEnded: false)
+        }
+        func number(_ step: Step) -> UInt128 { UInt128(step.stamp) << 64 | UInt128(step.number) }
+        let lower = step(of: left)
+        let upper = step(of: right)
+        guard let side = upper?.side ?? lower?.side else { return nil }
+        let low = lower.flatMap { $0.side == side ? number($0) : nil } ?? 0
+        let high = upper.map(number) ?? .max
+        guard high > low, high - low > 1 else { return nil }
+        let middle = low + (high - low) / 2
+        let rounded = Step(side, UInt64(truncatingIfNeeded: middle >> 64), side == before ? .max : 0)
+        return low < number(rounded) && number(rounded) < high
+            ? rounded : Step(side, rounded.stamp, UInt64(truncatingIfNeeded: middle))
     }
 
     /// The length of the neighbours' common steps, which prefix every name between them.
@@ -119,12 +149,15 @@ public enum ListName {
 
     /// Nil unless the name is one step, exactly as `write` spells it.
     @inline(__always)
-    static func onlyStep(of name: ByteView) -> Step? {
-        guard name.count >= 11, name[0] == before || name[0] == behind, name[name.count - 1] == end else { return nil }
+    static func onlyStep(of name: ByteView, isEnded: Bool = true) -> Step? {
+        let shortestBytes = isEnded ? 11 : 10
+        guard name.count >= shortestBytes, name[0] == before || name[0] == behind,
+            !isEnded || name[name.count - 1] == end
+        else { return nil }
         let mask: UInt8 = name[0] == before ? .max : 0
         var number = UInt64(name[9] ^ mask)
         let bytes = max(Int(number) - wideNumberMin + 1, 0)
-        guard name.count == 11 + bytes, bytes <= 8 else { return nil }
+        guard name.count == shortestBytes + bytes, bytes <= 8 else { return nil }
         if bytes > 0 {
             number = (10..<10 + bytes).reduce(0) { $0 << 8 | UInt64(name[$1] ^ mask) }
             guard number >= UInt64(wideNumberMin), name[10] != mask else { return nil }

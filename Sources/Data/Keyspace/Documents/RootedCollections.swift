@@ -30,8 +30,10 @@ extension Entry {
 public struct OrderedCells {
     private let key: KeyHandle
     private let ranks: ElementRanks
+    private let collection: UnsafeMutablePointer<Collection>
 
     public init(_ collection: CollectionHandle) {
+        self.collection = collection.collection
         key = collection.key
         ranks = collection.ranks
     }
@@ -43,6 +45,43 @@ public struct OrderedCells {
     public subscript(place: Int) -> CollectionElement {
         let entry = ranks.loose(place).entry
         return CollectionElement(entry, key.value(of: entry))
+    }
+
+    public var hashSeed: UInt64 { key.partition.pointee.hashSeed }
+
+    /// What `derive` gives for the bytes at an offset of a loose cell. It is kept until that cell changes.
+    public func directory(inCell name: ByteView, at offset: Int, derive: () -> [UInt32]) -> [UInt32] {
+        let hash = collection.pointee.storage.hash(of: name)
+        guard let order = collection.pointee.order, collection.pointee.storage.find(name, hash)?.entry.isOrdered == true
+        else { return derive() }
+        return order.pointee.directories.words(
+            cell: hash, at: offset, &key.partition.pointee.ownedBytes, derive: derive)
+    }
+}
+
+/// The directories of the large containers in a document's cells, by the hash of the cell's name and their offset.
+struct CellDirectories {
+    private var words: [UInt64: [Int: [UInt32]]] = [:]
+    private(set) var footprintBytes = 0
+
+    private static func bytes(of words: [UInt32]) -> Int { 4 * words.count + 128 }
+
+    fileprivate mutating func words(cell: UInt64, at offset: Int, _ ownedBytes: inout Int, derive: () -> [UInt32])
+        -> [UInt32]
+    {
+        if let known = words[cell]?[offset] { return known }
+        let derived = derive()
+        words[cell, default: [:]][offset] = derived
+        footprintBytes += Self.bytes(of: derived)
+        ownedBytes += Self.bytes(of: derived)
+        return derived
+    }
+
+    @inline(never)
+    mutating func forget(cell: UInt64, _ ownedBytes: inout Int) {
+        let bytes = words.removeValue(forKey: cell)?.values.reduce(0) { $0 + Self.bytes(of: $1) } ?? 0
+        footprintBytes -= bytes
+        ownedBytes -= bytes
     }
 }
 

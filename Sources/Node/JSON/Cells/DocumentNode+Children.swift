@@ -13,12 +13,17 @@ extension DocumentNode {
     /// The number of a container's children.
     public var count: Int {
         guard mayHaveChildren else { return 0 }
-        guard places(of: .member).isEmpty else {
-            var count = 0
-            forEachChild { _ in count += 1 }
-            return count
+        let left = packedCount(before: packed.count)
+        guard packed.kind == .object else { return left + places(of: .element).count }
+        let written = places(of: .member)
+        if left == 0 || written.isEmpty { return left + written.count }
+        // A member that covers a packed one must count once. Each of the smaller group is looked up in the other.
+        var coveringCount =
+            written.count <= packed.count ? written.count { packedMember(cells.rest(at: $0)) != nil } : 0
+        if written.count > packed.count {
+            forEachPacked { _, name, _ in if place(of: .member, name) != nil { coveringCount += 1 } }
         }
-        return packedCount(before: packed.count) + (packed.kind == .array ? places(of: .element).count : 0)
+        return left + written.count - coveringCount
     }
 
     /// How many of the packed children before this index are left.
@@ -49,13 +54,39 @@ extension DocumentNode {
         }
     }
 
+    private var directory: (directory: ChildDirectory, seed: UInt64)? {
+        guard ChildDirectory.isWorthwhile(for: packed), case .stored(let cells) = cells else { return nil }
+        let words = cells.directory(inCell: cellName, at: name.offset) {
+            ChildDirectory.words(of: packed, seed: cells.hashSeed)
+        }
+        return (ChildDirectory(words: words), cells.hashSeed)
+    }
+
+    private func packedChild(at index: Int) -> (name: ByteView, value: PackedValue)? {
+        if index >= 16, let (directory, _) = directory { return directory.child(at: index, of: packed) }
+        var children = packed.children
+        for _ in 0..<min(index, packed.count) { _ = children.next() }
+        return children.next()
+    }
+
     // MARK: objects
+
+    /// Nil if it is gone.
+    private func packedMember(_ name: ByteView) -> (offset: Int, element: (name: ByteView, value: PackedValue))? {
+        if isCleared { return nil }
+        guard let (directory, seed) = directory else {
+            return packed.children.enumerated().first { $0.element.name == name }.flatMap {
+                isGone($0.offset) ? nil : $0
+            }
+        }
+        guard let index = directory.index(ofMember: name, in: packed, seed: seed), !isGone(index) else { return nil }
+        return directory.child(at: index, of: packed).map { (index, $0) }
+    }
 
     /// Nil also if this is no object.
     public func member(named name: ByteView) -> DocumentNode? {
         guard packed.kind == .object, mayHaveChildren else { return nil }
-        var original = isCleared ? nil : packed.children.enumerated().first { $0.element.name == name }
-        if let index = original?.offset, isGone(index) { original = nil }
+        let original = packedMember(name)
         if let cell = place(of: .member, name) {
             return DocumentNode(cell: cell, of: self, name: cells.rest(at: cell), packedIndex: original?.offset)
         }
@@ -107,7 +138,7 @@ extension DocumentNode {
         return candidates.compactMap(\.self).max { $0.lexicographicallyPrecedes($1) }
     }
 
-    /// Nil also if this is no array. Searches the edits in logarithmic time, and skips the packed elements before it.
+    /// Nil also if this is no array. Searches the edits in logarithmic time.
     public func element(at index: Int) -> DocumentNode? {
         guard packed.kind == .array, mayHaveChildren, index >= 0 else { return nil }
         let added = places(of: .element)
@@ -118,9 +149,7 @@ extension DocumentNode {
         if cell < added.upperBound, rank(of: cell) == index { return element(addedBy: cell, mayBeReplaced: true) }
         let packedRank = index - (cell - added.lowerBound)
         let found = hasEdits ? (0..<packed.count).firstSorted { packedCount(before: $0 + 1) > packedRank } : index
-        var children = packed.children
-        for _ in 0..<min(found, packed.count) { _ = children.next() }
-        return children.next().map { element($0.value, packedIndex: found, mayBeReplaced: hasEdits) }
+        return packedChild(at: found).map { element($0.value, packedIndex: found, mayBeReplaced: hasEdits) }
     }
 
     private func element(addedBy cell: Int, mayBeReplaced: Bool) -> DocumentNode {

@@ -18,6 +18,8 @@ public final class DocumentNode {
 
     let cells: DocumentCells
     let name: NodeName
+    /// The cell that holds its bytes.
+    let cellName: ByteView
     /// As it was written.
     let packed: PackedValue
     /// The edits of this node and of its packed descendants.
@@ -49,6 +51,7 @@ public final class DocumentNode {
         self.cells = cells
         self.parent = parent
         self.place = place
+        self.cellName = cellName
         name = NodeName(valueID: ValueCell.valueID(cellName: cellName, salt: value.salt))
         packed = PackedValue(value.packed)
         edits = cells.count == 0 ? 0..<0 : cells.places(from: name, upTo: packed.bytes.count)
@@ -60,6 +63,7 @@ public final class DocumentNode {
         let offset = parent.name.offset + (child.bytes.start - parent.packed.bytes.start)
         self.parent = parent
         cells = parent.cells
+        cellName = parent.cellName
         place = Place(name: memberName, packedIndex: packedIndex)
         name = NodeName(valueID: parent.name.valueID, offset: offset)
         packed = child

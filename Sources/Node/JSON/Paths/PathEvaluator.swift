@@ -10,10 +10,15 @@ public struct PathEvaluator {
     private let root: DocumentNode
     private let memory: RequestMemory
     /// For all paths that this evaluator is given. A step visits one node.
-    private var stepsLeft = 1 << 23
+    private var stepsLeft = Self.stepsMin
+    private var hasMeasuredDocument = false
     /// The nodes that the results so far keep alive.
     private var keptCount = 0
 
+    /// Any document allows a few milliseconds of work, and a large one as much as reading it a few times.
+    private static var stepsMin: Int { 1 << 14 }
+    private static var stepsPerByte: Int { 4 }
+    private static var stepsMax: Int { 1 << 23 }
     private static var nodeBytes: Int { 256 }
     /// Skipping or comparing packed bytes is much cheaper than visiting a node.
     private static var childrenPerStep: Int { 16 }
@@ -50,6 +55,11 @@ public struct PathEvaluator {
 
     private mutating func spend(steps: Int) throws(CommandError) {
         stepsLeft -= steps
+        if stepsLeft < 0, !exchange(&hasMeasuredDocument, with: true) {
+            let cells = root.cells
+            let bytes = (0..<cells.count).reduce(root.packed.bytes.count) { $0 + cells.content(at: $1).count }
+            stepsLeft += min(Self.stepsPerByte * bytes, Self.stepsMax)
+        }
         guard stepsLeft >= 0 else { throw .fixed("ERR the path needs too many steps in this document") }
     }
 
@@ -88,7 +98,8 @@ public struct PathEvaluator {
     private mutating func apply(_ selector: DocumentPath.Selector, to node: DocumentNode, _ found: inout [DocumentNode])
         throws(CommandError)
     {
-        try spend(steps: 1 + node.packed.count / Self.childrenPerStep)
+        try spend(
+            steps: 1 + (ChildDirectory.isWorthwhile(for: node.packed) ? 0 : node.packed.count / Self.childrenPerStep))
         switch selector {
         case .name(let name): try keep(name.withView(node.member), in: &found)
         case .index(let index) where node.kind == .array:

@@ -195,10 +195,9 @@ struct DocumentParser: ~Copyable {
             return builder.append(.integer, literal)
         }
         if hasFraction, !hasExponent, Self.printsAsWritten(literal) { return builder.append(.double, literal) }
-        let digits = literal.string
-        guard let double = Double(digits), double.isFinite else { throw error("number out of range", end: at) }
-        // Most clients send the shortest form, and an embedding has a thousand such numbers.
-        if !hasExponent, double.description == digits { return builder.append(.double, literal) }
+        guard let double = PlainDecimal(literal)?.double ?? Double(literal.string), double.isFinite else {
+            throw error("number out of range", end: at)
+        }
         builder.append(.double(double))
     }
 
@@ -206,11 +205,11 @@ struct DocumentParser: ~Copyable {
         digits[0] != UInt8(ascii: "-") && UInt64(digits.string) != nil
     }
 
-    /// A double keeps any fifteen digits, so a short decimal is its own shortest form, unless it is tiny or ends in zero.
+    /// Most clients send the shortest form, and an embedding has a thousand such numbers. A tiny one gets an exponent.
     private static func printsAsWritten(_ decimal: ByteView) -> Bool {
         let magnitude = decimal.dropFirst(decimal[0] == UInt8(ascii: "-") ? 1 : 0)
-        return magnitude.count <= 16 && magnitude[magnitude.count - 1] != UInt8(ascii: "0")
-            && !magnitude.raw.starts(with: ByteView("0.00000").raw)
+        return PlainDecimal(magnitude)?.isShortest == true
+            && (magnitude.count < 7 || magnitude.slice(0, 7) != ByteView("0.00000"))
     }
 
     // MARK: strings

@@ -67,9 +67,14 @@ public struct PackedValue {
 
     public var children: Children { Children(rest: body, hasNames: kind == .object, left: count) }
 
+    /// The children from an index on, which begins at this offset in the body.
+    func children(from index: Int, at offset: Int) -> Children {
+        Children(rest: body.dropFirst(min(offset, body.count)), hasNames: kind == .object, left: count - index)
+    }
+
     /// The elements of an array have empty names.
     public struct Children: Sequence, IteratorProtocol {
-        fileprivate var rest: ByteView
+        fileprivate(set) var rest: ByteView
         fileprivate let hasNames: Bool
         fileprivate var left: Int
 
@@ -92,7 +97,7 @@ public struct PackedValue {
     public var number: DocumentNumber? {
         guard kind.isNumber else { return nil }
         if kind == .integer, let integer = body.canonicalInteger { return .integer(integer) }
-        return .double(Double(body.string).flatMap { $0.isFinite ? $0 : nil } ?? 0)
+        return .double((PlainDecimal(body)?.double ?? Double(body.string)).flatMap { $0.isFinite ? $0 : nil } ?? 0)
     }
 
     /// Equality that ignores the order of members. An integer never equals a double.

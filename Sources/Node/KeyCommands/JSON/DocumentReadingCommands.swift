@@ -76,6 +76,11 @@ private func get(_ call: inout Invocation) throws(CommandError) {
             style.newline = try operand()
         } else if call.arguments.isWord(index, "space") {
             style.space = try operand()
+        } else if call.arguments.isWord(index, "format") {
+            let format = try operand()
+            guard call.arguments.isWord(index, "string") else {
+                throw .quoting("ERR a2's JSON does not support FORMAT ", format, "")
+            }
         } else if !call.arguments.isWord(index, "noescape") {
             // Old clients send NOESCAPE, and only quotes, backslashes and control characters are ever escaped.
             let path = try call.path(index)
