@@ -765,7 +765,7 @@ def tier_table():
 
 # MARK: Search
 
-VECTORS, DIMENSIONS, QUERIES = 200_000, 384, 20
+VECTORS, DIMENSIONS, QUERIES = 100_000, 384, 200
 
 
 def binary(*words):
@@ -773,32 +773,37 @@ def binary(*words):
     return b"*%d\r\n" % len(words) + b"".join([b"$%d\r\n%s\r\n" % (len(word), word) for word in words])
 
 
+def search_figures(embeddings):
+    """The milliseconds of CPU for a query of a FLAT and of an HNSW field, and the recall of the latter."""
+    size = 4 * DIMENSIONS
+    vectors = [embeddings[at:at + size] for at in range(0, (VECTORS + QUERIES) * size, size)]
+    milliseconds, found = [], []
+    for algorithm in "FLAT", "HNSW":
+        with contextlib.ExitStack() as scope:
+            server = start_a2(scope)
+            server.send(encode(*f"FT.CREATE i SCHEMA v VECTOR {algorithm} 6 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC COSINE".split()))
+            for start in range(0, VECTORS, 1000):
+                server.send(b"".join(binary("HSET", f"key:{at}", "v", vectors[at]) for at in range(start, start + 1000)))
+
+            def nearest(target):
+                words = "*=>[KNN 10 @v $target]", "NOCONTENT", "DIALECT", 2, "PARAMS", 2, "target", target
+                return set(re.findall(rb"key:\d+", server.send(binary("FT.SEARCH", "i", *words))))
+
+            nearest(vectors[0])
+            before = server.cpu_microseconds
+            found.append([nearest(target) for target in vectors[VECTORS:]])
+            milliseconds.append((server.cpu_microseconds - before) / QUERIES / 1000)
+    return *milliseconds, sum(len(exact & rough) for exact, rough in zip(*found)) / (10 * QUERIES)
+
+
 def search_table():
-    print_text(f"""One node with {VECTORS:,} random vectors of {DIMENSIONS} dimensions, and queries for the ten nearest by cosine.
-        a2 builds no graph: a query scans every vector, so its time grows linearly with their number.""")
-    noise = [random.gauss(0, 1) for _ in range(VECTORS + DIMENSIONS)]
-    packed = struct.pack(f"<{len(noise)}f", *noise)
-    targets = [[random.gauss(0, 1) for _ in range(DIMENSIONS)] for _ in range(QUERIES)]
-    pack = struct.Struct(f"<{DIMENSIONS}f").pack
-    with contextlib.ExitStack() as scope:
-        server = start_a2(scope)
-        server.send(encode(*f"FT.CREATE i SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC COSINE".split()))
-        for start in range(0, VECTORS, 1000):
-            server.send(b"".join(binary("HSET", at, "v", packed[4 * at:4 * (at + DIMENSIONS)]) for at in range(start, start + 1000)))
-        # These are far nearer to their target than any random vector can be.
-        for (number, target), copy in itertools.product(enumerate(targets), range(10)):
-            server.send(binary("HSET", f"near:{number}:{copy}", "v", pack(*(part + random.gauss(0, 1) for part in target))))
-
-        def found(number):
-            words = "*=>[KNN 10 @v $target]", "NOCONTENT", "DIALECT", 2, "PARAMS", 2, "target", pack(*targets[number])
-            return server.send(binary("FT.SEARCH", "i", *words)).count(b"near:%d:" % number)
-
-        found(0)
-        before = server.cpu_microseconds
-        recall = sum(map(found, range(QUERIES))) / (10 * QUERIES)
-        print_head("", "measured")
-        print_row("CPU time of a query", f"{(server.cpu_microseconds - before) / QUERIES / 1000:.0f} ms")
-        print_row("recall", f"{recall:.2f}")
+    print_text(f"""One node with {VECTORS:,} embeddings of {DIMENSIONS} dimensions, and queries for the ten nearest by cosine.
+        a2 builds no graph: a query of an HNSW field scans one bit of each dimension, and measures the vectors that may be
+        near. So its time grows linearly with their number, as that of the exact scan of a FLAT field does.""")
+    print_head("embeddings", "FLAT, ms of CPU", "HNSW, ms of CPU", "HNSW / FLAT", "recall")
+    for path in arguments.embeddings:
+        flat, hnsw, recall = search_figures(path.read_bytes())
+        print_row(path.stem, f"{flat:.1f}", f"{hnsw:.2f}", f"{hnsw / flat:.2f}", f"{recall:.3f}")
 
 
 # MARK: The page
@@ -828,7 +833,7 @@ def print_page():
     print_text(f"""a2 {a2} against Valkey {valkey}, Redis {redis} and etcd {etcd}, in one run on an idle machine with
         {os.cpu_count()} cores ({processor}) and Linux {os.uname().release.split("-")[0]}. Clients and servers share the
         cores. Ratios differ by up to a fifth between runs. This command measures again, and writes this page:""")
-    print("```sh\nTests/Benchmarks/figures.py .build/release/a2 PATH/valkey-server PATH/redis-server > Tests/Figures.md\n```\n")
+    print("```sh\nTests/Benchmarks/figures.py .build/release/a2 PATH/valkey-server PATH/redis-server --embeddings MODEL.f32 > Tests/Figures.md\n```\n")
     for title, print_table in TABLES.values():
         print(f"## {title}\n")
         print_table()
@@ -845,6 +850,8 @@ for program in "a2", "valkey", "redis":
 parser.add_argument("--table", choices=TABLES, help="print only this table")
 parser.add_argument("--only", default="", help="print only the rows whose name contains this text")
 parser.add_argument("--rounds", type=int, default=5, help="of each CPU test; the table has the medians")
+parser.add_argument("--embeddings", type=pathlib.Path, nargs="+", default=[],
+                    help=f"files with {VECTORS + QUERIES} vectors of {DIMENSIONS} floats of 32 bits, each named after its model")
 arguments = parser.parse_args()
 
 if __name__ == "__main__":

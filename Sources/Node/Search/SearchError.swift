@@ -11,6 +11,7 @@ public struct SearchError: Error {
         SearchError("ERR a2's search does not support \(feature)")
     }
 
+    public static let unexpectedFindings = SearchError("ERR The node that holds this data sent an unexpected reply")
     public static let tooLarge = SearchError("OOM the query's rows need more memory than a request may take")
 }
 

@@ -165,6 +165,10 @@ struct IntendedDifference: Sendable {
             difference: "EXEC fails where it succeeds in Redis; the comparison restarts after that.",
             reason: "The bits are still written, so that they win over an earlier concurrent change in another region."),
         IntendedDifference(
+            commands: "XADD with `ms-*`, on a node with peers",
+            difference: "The sequence number may skip values, as in 2-1025.",
+            reason: "Its low bits name the node, so that two regions never generate the same id."),
+        IntendedDifference(
             commands: "XSETID, XGROUP CREATE, XGROUP DESTROY of a watched key",
             difference: "EXEC fails where it succeeds in Redis.",
             reason: "They change the stream's own metadata, which WATCH covers. The work of a group does not."),

@@ -275,8 +275,8 @@ extension NodeHarness {
     func declined() {
         let requests = [
             "HIGHLIGHT": "FT.SEARCH i a HIGHLIGHT", "DISMAX": "FT.SEARCH i a SCORER DISMAX",
-            "DIALECT 3": "FT.SEARCH i a DIALECT 3", "QUANTILE": "FT.AGGREGATE i * GROUPBY 0 REDUCE QUANTILE 2 n 0.5",
-            "timefmt": "FT.AGGREGATE i * APPLY timefmt(@n) AS x",
+            "DIALECT 3": "FT.SEARCH i a DIALECT 3", "HLL": "FT.AGGREGATE i * GROUPBY 0 REDUCE HLL 1 n",
+            "matched_terms": "FT.AGGREGATE i * APPLY matched_terms() AS x",
             "PHONETIC": "FT.CREATE j SCHEMA a TEXT PHONETIC dm:en",
             "GEOSHAPE": "FT.CREATE j SCHEMA a GEOSHAPE", "SVS-VAMANA": "FT.CREATE j SCHEMA a VECTOR SVS-VAMANA 0",
             "TEMPORARY": "FT.CREATE j TEMPORARY 5 SCHEMA a TAG", "Chinese": "FT.CREATE j LANGUAGE chinese SCHEMA a TAG",

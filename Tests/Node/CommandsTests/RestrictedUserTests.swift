@@ -82,7 +82,7 @@ import Testing
             // SORT reaches a foreign key only with the right key, option and pattern together. A query has so many
             // options that most calls are invalid.
             let rarelyHits = row.pointee.fullName.hasPrefix("sort") || row.pointee.reach == .index
-            for _ in 0..<(rarelyHits ? 400 : row.pointee.hasKeys || row.pointee.flags.contains(.walks) ? 24 : 4) {
+            for _ in 0..<(rarelyHits ? 800 : row.pointee.hasKeys || row.pointee.flags.contains(.walks) ? 24 : 4) {
                 logIn(user)
                 let text = String(decoding: replies(to: maker.call(of: row)), as: UTF8.self)
                 if secrets.contains(where: { text.utf8.firstRange(of: $0.utf8) != nil }) {

@@ -36,6 +36,7 @@ import Testing
 
     @Test("An option that a2 lacks is an obstacle")
     func objection() {
-        #expect(definition(options: "key_type JSON filter @n>1").objection?.contains("FILTER") == true)
+        #expect(
+            definition(options: "key_type JSON filter matched_terms()").objection?.contains("matched_terms") == true)
     }
 }

@@ -54,6 +54,9 @@ public final class RemoteBatch {
     public private(set) var sourceLogin: [[UInt8]]?
     /// No further command may join.
     private(set) var isComplete = false
+    private var indexCommand: Transaction?
+    /// The last command of a completed batch, if the loop still has to make its reply.
+    public private(set) var remainingWalk: (walk: Walk, command: Transaction)?
     /// The session needed no slow path when the batch began.
     let isOfPlainSession: Bool
     /// The session's database after the batch.
@@ -189,6 +192,7 @@ public final class RemoteBatch {
             let bytes = encode([]) { $0.append(words: call.forwardedWords) }
             pieces.append(Piece(bytes: bytes, target: .partitions(.all), mayWrite: command.pointee.flags.mayWrite))
             for reply in session.pointee.strong.gathered ?? [] { appendAnswered(reply) }
+            indexCommand = Transaction(keeping: command, arguments)
             return .findings(call)
         } catch {
             error.text.withView { statistics.countError($0) }
@@ -525,6 +529,13 @@ public final class RemoteBatch {
     func takeOutput(_ random: inout SeededRandom) -> [UInt8]? {
         if hasOverflowed { return nil }
         if let tokenUse { conclude(tokenUse) }
+        if let last = items.last, last.isAnswered, last.localEnd == localReplies.endIndex, let indexCommand,
+            case .findings(let call) = last.merge,
+            let walk = call.walk(merging: pieces[last.firstPiece...].map(reply(to:)))
+        {
+            remainingWalk = (walk, indexCommand)
+            items[items.count - 1].isAnswered = false
+        }
         var output = takeOutput(itemCount: items.count, &random)
         output += localReplies
         return output

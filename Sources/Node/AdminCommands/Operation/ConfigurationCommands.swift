@@ -41,7 +41,25 @@ let configurationCommands: [Command] = [
                 since: "2.0.0", group: "server",
                 complexity: "O(N) for N settings.",
                 tips: "request_policy:all_nodes response_policy:all_succeeded", handler: configSet),
-        ])
+        ]),
+    Command(
+        name: "FT.CONFIG", arity: -2, summary: "Groups the subcommands for this node's settings of search.",
+        since: "8.0.0", group: "search", complexity: "See each subcommand.",
+        conflict: "settings apply to this node only and are not replicated",
+        subcommands: [
+            Command(
+                name: "GET", arity: 3, impact: .reads, flags: flags, arguments: "name",
+                summary: "Shows a setting of search, or with * all of them.", since: "8.0.0", group: "search",
+                handler: searchConfigGet),
+            Command(
+                name: "HELP", arity: 2, impact: .reads, flags: [.loading, .stale],
+                summary: "Lists the subcommands with their arguments.", since: "8.0.0", group: "search",
+                handler: searchConfigHelp),
+            Command(
+                name: "SET", arity: 4, impact: .administers, flags: flags, arguments: "name value",
+                summary: "Changes DEFAULT_DIALECT or TIMEOUT, which are search-default-dialect and search-timeout.",
+                since: "8.0.0", group: "search", handler: searchConfigSet),
+        ]),
 ]
 
 @Sendable
@@ -111,5 +129,57 @@ private func configHelp(_ call: inout Invocation) throws(CommandError) {
         "SET name value [name value ...]",
         "    Changes settings of this node only. If one value is invalid, none is applied.",
         "    Without REWRITE, the changes last until the node restarts.",
+    ])
+}
+
+// MARK: FT.CONFIG
+
+private enum SearchSetting {
+    case option(Option)
+    /// a2 always behaves as Redis does with this value.
+    case fixed(String)
+
+    static let all: [(name: String, setting: SearchSetting)] = [
+        ("DEFAULT_DIALECT", .option(.searchDefaultDialect)), ("TIMEOUT", .option(.searchTimeout)),
+        ("ON_TIMEOUT", .fixed("fail")), ("MINPREFIX", .fixed("1")), ("MAXSEARCHRESULTS", .fixed("1000000")),
+        ("MAXAGGREGATERESULTS", .fixed("-1")),
+    ]
+}
+
+@Sendable
+private func searchConfigGet(_ call: inout Invocation) throws(CommandError) {
+    let pattern = GlobPattern(call.arguments[2], ignoresCase: true)
+    let found = SearchSetting.all.filter { $0.name.withBytes { pattern.matches($0) } }
+    let hasMaps = call.reply.protocolVersion == 3
+    if hasMaps { call.reply.map(found.count) } else { call.reply.array(found.count) }
+    for (name, setting) in found {
+        if !hasMaps { call.reply.array(2) }
+        call.reply.bulk(name)
+        switch setting {
+        case .option(let option): call.reply.bulk("\(call.node.settings.integer(option))")
+        case .fixed(let value): call.reply.bulk(value)
+        }
+    }
+}
+
+@Sendable
+private func searchConfigSet(_ call: inout Invocation) throws(CommandError) {
+    let name = call.arguments[2].string.uppercased()
+    let value = call.arguments[3].string
+    switch SearchSetting.all.first(where: { $0.name == name })?.setting {
+    case .option(let option): do { try call.node.change([(option.name, value)]) } catch { throw .built(error.reply) }
+    case .fixed(let own): if value.lowercased() != own { throw .built("ERR a2's search always has \(name) \(own)") }
+    case nil: throw .quoting("ERR a2's search does not support the setting ", call.arguments[2], "")
+    }
+    call.reply.ok()
+}
+
+@Sendable
+private func searchConfigHelp(_ call: inout Invocation) throws(CommandError) {
+    call.replyHelp([
+        "GET name",
+        "    Shows a setting of search, or with * all of them.",
+        "SET name value",
+        "    Changes DEFAULT_DIALECT or TIMEOUT on this node.",
     ])
 }

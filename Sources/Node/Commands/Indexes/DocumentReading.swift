@@ -58,14 +58,14 @@ final class RowReading {
     fileprivate let keepsDigits: Bool
     fileprivate let memory: RequestMemory
 
-    init(_ plan: QueryPlan, _ schema: Schema, memory: RequestMemory) {
+    init(_ layout: RowLayout, keepsDigits: Bool, _ schema: Schema, memory: RequestMemory) {
         keyType = schema.keyType
-        identifiers = plan.layout.identifiers
+        identifiers = layout.identifiers
         paths = (keyType == .json ? identifiers : []).map { identifier in
             let isPath = identifier.first == UInt8(ascii: "$") || schema.fields.contains { $0.identifier == identifier }
             return isPath ? identifier.withView { try? DocumentPath($0) } : nil
         }
-        keepsDigits = plan.hitFormat != nil
+        self.keepsDigits = keepsDigits
         self.memory = memory
     }
 }

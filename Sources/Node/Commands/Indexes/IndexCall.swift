@@ -23,7 +23,7 @@ public final class IndexCall: Equatable {
             command, arguments, session, index: index,
             setting: IndexTask.Setting(
                 node: node, isPart: false, protocolVersion: protocolVersion, nowMilliseconds: nowMilliseconds))
-        forwardedWords = Self.words(arguments, with: task.index)
+        forwardedWords = Self.words(command, arguments, with: task.index, on: node)
         guard Self.needsDocuments(command, arguments) else { return }
         let keyspaces = task.index.keyspaces(in: node.cluster.keyspaces.map)
         guard keyspaces.allSatisfy(\.isOpen) else { throw .keyspaceNotOpen }
@@ -44,13 +44,26 @@ public final class IndexCall: Equatable {
         of command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, on node: Node
     ) -> [[UInt8]] {
         guard command.pointee.reach == .index else { return arguments.words }
-        return words(arguments, with: node.indexes.index(arguments[1], for: session))
+        return words(command, arguments, with: node.indexes.index(arguments[1], for: session), on: node)
     }
 
-    private static func words(_ arguments: Arguments, with index: StoredIndex?) -> [[UInt8]] {
+    private static func words(
+        _ command: Command.Reference, _ arguments: Arguments, with index: StoredIndex?, on node: Node
+    )
+        -> [[UInt8]]
+    {
         var words = arguments.words
         words[1] = index?.bytes ?? []
+        if case .query = IndexTask.Kind(command) { words.insert(contentsOf: node.queryDefaults, at: 3) }
         return words
+    }
+
+    /// The same as `merge` in slices, for replies that would take long. Nil if one of them is an error, or all are short.
+    public func walk(merging replies: [ByteView]) -> Walk? {
+        guard !task.removesDefinition, replies.reduce(0, { $0 + $1.count }) > 16 << 10,
+            replies.allSatisfy({ $0.raw.first == UInt8(ascii: "$") })
+        else { return nil }
+        return IndexWalk(concluding: task, findings: replies)
     }
 
     /// The reply to the client, from those of all homes and keyspaces. None of these is an error.

@@ -5,29 +5,24 @@ import A2RESP
 import A2Search
 
 final class CensusTask: IndexTask {
-    private var documentCount = 0
-    private var failureCount = 0
-    private var footprintBytes = 0
+    private var census = IndexCensus()
     private var failure: IndexPart.Failure?
 
     override func visit(_ slice: PartSlice, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Int {
-        documentCount += slice.documentCount
-        failureCount += slice.part.failureCount
-        footprintBytes += slice.part.footprintBytes
-        if slice.part.failureCount > 0 { failure = slice.part.latestFailure }
+        var added = slice.part.census
+        added[.documents] = slice.documentCount
+        for figure in IndexCensus.Figure.allCases { census[figure] += added[figure] }
+        if added[.failures] > 0 { failure = slice.part.latestFailure }
         return slice.end
     }
 
     override func writeFindings(to bytes: inout ByteBuffer) throws(CommandError) {
-        for count in [documentCount, failureCount, footprintBytes] { bytes.append(varint: count) }
+        for figure in IndexCensus.Figure.allCases.prefix(3) { bytes.append(varint: census[figure]) }
         bytes.append(words: failure.map { [$0.key, Array($0.reason.utf8)] } ?? [])
     }
 
     override func addFindings(from reader: inout ByteReader) throws(CommandError) {
-        func count() -> Int { Int(min(reader.varint(), 1 << 48)) }
-        documentCount += count()
-        failureCount += count()
-        footprintBytes += count()
+        for figure in IndexCensus.Figure.allCases.prefix(3) { census[figure] += Int(min(reader.varint(), 1 << 48)) }
         if case let words = reader.words(), words.count == 2 {
             failure = IndexPart.Failure(key: words[0], reason: words[1].text)
         }
@@ -36,7 +31,8 @@ final class CensusTask: IndexTask {
     override func writeReply(to reply: inout ReplyWriter, randomWord: UInt64) throws(CommandError) {
         let schema = index.schema
         let hasVectors = schema.fields.contains { if case .vector = $0.kind { true } else { false } }
-        reply.map(10 + (schema.customStopWords == nil ? 0 : 1) + (hasVectors ? 1 : 0))
+        let statistics = statistics
+        reply.map(12 + statistics.count + (schema.customStopWords == nil ? 0 : 1) + (hasVectors ? 1 : 0))
         reply.simple("index_name")
         reply.bulk(bytes: index.name)
         reply.simple("index_options")
@@ -46,12 +42,18 @@ final class CensusTask: IndexTask {
         reply.simple("attributes")
         reply.array(schema.fields.count)
         for field in schema.fields { field.describe(to: &reply) }
-        reply.simple("num_docs")
-        reply.integer(documentCount)
-        reply.simple("total_index_memory_sz_mb")
-        reply.double(Double(footprintBytes) / Double(1 << 20))
-        reply.simple("hash_indexing_failures")
-        reply.integer(failureCount)
+        let counts: [(StaticString, IndexCensus.Figure)] = [
+            ("num_docs", .documents), ("max_doc_id", .numbers), ("num_terms", .terms), ("num_records", .postings),
+            ("hash_indexing_failures", .failures),
+        ]
+        for (label, figure) in counts {
+            reply.simple(label)
+            reply.integer(census[figure])
+        }
+        for (label, value) in statistics {
+            reply.simple(label)
+            reply.double(value)
+        }
         reply.simple("indexing")
         reply.integer(0)
         reply.simple("percent_indexed")
@@ -63,22 +65,42 @@ final class CensusTask: IndexTask {
         }
         if hasVectors {
             reply.simple("vector_search")
-            reply.bulk("exact scan without a graph; M, EF_CONSTRUCTION, EF_RUNTIME and EPSILON have no effect")
+            reply.bulk("linear scan without a graph; M, EF_CONSTRUCTION and EPSILON have no effect")
         }
         reply.simple("Index Errors")
         reply.map(3)
         reply.simple("indexing failures")
-        reply.integer(failureCount)
+        reply.integer(census[.failures])
         reply.simple("last indexing error")
         reply.bulk(failure?.reason ?? "N/A")
         reply.simple("last indexing error key")
         reply.bulk(bytes: failure?.key ?? Array("N/A".utf8))
     }
 
+    private var statistics: [(StaticString, Double)] {
+        func megabytes(_ figure: IndexCensus.Figure) -> Double { Double(census[figure]) / Double(1 << 20) }
+        func ratio(_ figure: IndexCensus.Figure, _ other: IndexCensus.Figure) -> Double {
+            Double(census[figure]) / Double(max(census[other], 1))
+        }
+        return [
+            ("inverted_sz_mb", megabytes(.postingBytes)), ("offset_vectors_sz_mb", megabytes(.positionBytes)),
+            ("doc_table_size_mb", megabytes(.documentBytes)), ("key_table_size_mb", megabytes(.keyBytes)),
+            ("total_index_memory_sz_mb", megabytes(.footprintBytes)),
+            ("records_per_doc_avg", ratio(.postings, .numbers)),
+            ("bytes_per_record_avg", ratio(.postingBytes, .postings)),
+            ("offsets_per_term_avg", ratio(.positions, .postings)),
+            ("offset_bits_per_record_avg", 8 * ratio(.positionBytes, .positions)),
+        ]
+    }
+
     private func writeDefinition(to reply: inout ReplyWriter) {
         let schema = index.schema
         let hasLanguage = schema.language != Stemmer.defaultLanguage
-        reply.map(hasLanguage ? 4 : 3)
+        let options: [(label: StaticString, text: [UInt8]?)] = [
+            ("filter", schema.filter), ("language_field", schema.languageField), ("score_field", schema.scoreField),
+            ("payload_field", schema.payloadField),
+        ]
+        reply.map((hasLanguage ? 4 : 3) + options.count { $0.text != nil })
         reply.simple("key_type")
         reply.bulk(schema.keyType.rawValue)
         reply.simple("prefixes")
@@ -90,6 +112,10 @@ final class CensusTask: IndexTask {
         }
         reply.simple("default_score")
         reply.double(schema.score)
+        for case (let label, let text?) in options {
+            reply.simple(label)
+            reply.bulk(bytes: text)
+        }
     }
 }
 

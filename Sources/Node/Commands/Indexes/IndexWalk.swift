@@ -15,6 +15,21 @@ class IndexTask {
         let nowMilliseconds: Int64
     }
 
+    enum Kind {
+        case census, drop, tagValues
+        case query(aggregates: Bool)
+
+        init(_ command: Command.Reference) {
+            self =
+                switch ByteView(command.pointee.name) {
+                case ByteView("FT.INFO"): .census
+                case ByteView("FT.TAGVALS"): .tagValues
+                case ByteView("FT.DROPINDEX"): .drop
+                case let name: .query(aggregates: name == ByteView("FT.AGGREGATE"))
+                }
+        }
+    }
+
     let index: SearchIndex
     let setting: Setting
     fileprivate var wantedValues: ColdRequest?
@@ -30,18 +45,24 @@ class IndexTask {
         _ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, index: SearchIndex?,
         setting: Setting
     ) throws(CommandError) -> IndexTask {
-        let isInfo = ByteView(command.pointee.name) == ByteView("FT.INFO")
-        let drops = command.pointee.flags.mayWrite
+        let kind = Kind(command)
         guard let index else {
             if setting.isPart { throw .indexHasChanged }
             // Libraries test for an index by these texts.
-            throw isInfo ? .fixed("Unknown index name") : drops ? .fixed("Unknown Index name") : .noIndex(arguments[1])
+            switch kind {
+            case .census: throw .fixed("Unknown index name")
+            case .drop, .tagValues: throw .fixed("Unknown Index name")
+            case .query: throw .noIndex(arguments[1])
+            }
         }
         try index.requireAccess(by: session, command, arguments)
-        if isInfo { return CensusTask(index, setting) }
-        if drops { return try DropTask(arguments, index, setting) }
-        let aggregates = ByteView(command.pointee.name) == ByteView("FT.AGGREGATE")
-        return try QueryTask(arguments, aggregates: aggregates, user: session.user.name, index, setting)
+        return switch kind {
+        case .census: CensusTask(index, setting)
+        case .drop: try DropTask(arguments, index, setting)
+        case .tagValues: try TagValuesTask(field: arguments[2], index, setting)
+        case .query(let aggregates):
+            try QueryTask(arguments, aggregates: aggregates, user: session.user.name, index, setting)
+        }
     }
 
     /// How often the task has to see each part.
@@ -79,9 +100,7 @@ class IndexTask {
         var reader = ByteReader(reply.slice(end + 1, reply.count - end - 3))
         guard reader.littleEndian(UInt32.self) == index.fingerprint else { throw .indexHasChanged }
         try addFindings(from: &reader)
-        guard reader.isValid, reader.isAtEnd else {
-            throw .fixed("ERR The node that holds this data sent an unexpected reply")
-        }
+        guard reader.isValid, reader.isAtEnd else { throw .built(SearchError.unexpectedFindings.text) }
     }
 }
 
@@ -111,7 +130,7 @@ public func walkIndex(_ call: inout Invocation) throws(CommandError) {
     call.effect = .walk(walk.limited(to: call.scopedPartitions))
 }
 
-private final class IndexWalk: Walk {
+final class IndexWalk: Walk {
     private let task: IndexTask
     private let removesDefinition: Bool
     private let memory: RequestMemory
@@ -133,6 +152,16 @@ private final class IndexWalk: Walk {
         memory = RequestMemory(task.setting.node)
         passCount = task.passCount
         deadlineMilliseconds = task.deadlineMilliseconds
+    }
+
+    /// Only prepares the reply, from the findings of other nodes.
+    convenience init(concluding task: IndexTask, findings: [ByteView]) {
+        self.init(task, removesDefinition: false)
+        pass = passCount
+        do { for reply in findings { try task.addFindings(inReply: reply) } } catch {
+            failure = error
+            partition = nil
+        }
     }
 
     override func visit(_ visit: inout PartitionVisit) {

@@ -13,6 +13,8 @@ final class PartitionIndex: DerivedIndex {
     private var parts: [IndexPart]
     /// Where the first reading of all keys continues; nil after it.
     private var scanPosition: UInt64? = 0
+    /// The cold keys that this reading has found. All partitions are read at once, so each keeps few.
+    private var deferred = DeferredColdKeys(countMax: 2048)
     /// The dirty keys whose values the tier is reading.
     private(set) var readAhead: (keys: [[UInt8]], fetch: ColdFetch)?
     fileprivate private(set) var earliestDeadlineMilliseconds = Int64.max
@@ -39,7 +41,7 @@ final class PartitionIndex: DerivedIndex {
     /// An empty part has its object, and the headers of its arrays.
     override var footprintBytes: Int { parts.reduce(super.footprintBytes) { $0 + $1.footprintBytes + 512 } }
 
-    private var isCurrent: Bool { !hasDirtyKeys && scanPosition == nil && readAhead == nil }
+    private var isCurrent: Bool { !hasDirtyKeys && scanPosition == nil && deferred.isEmpty && readAhead == nil }
 
     func part(at position: Int) -> IndexPart { parts[place(of: position)] }
 
@@ -74,8 +76,8 @@ final class PartitionIndex: DerivedIndex {
     private func readDirtyKeys(_ visit: PartitionVisit, keysMin: Int, stepsLeft: inout Int, memory: RequestMemory) {
         let store = visit.storeForReadingAhead
         if store != nil, readAhead?.fetch.isComplete == false { return }
-        let stemmer = Stemmer(language: definition.schema.language)
-        for key in readAhead?.keys ?? [] { _ = update(key, in: visit, stemmer, memory) }
+        let reading = Reading(definition, memory: memory)
+        for key in readAhead?.keys ?? [] { _ = update(key, in: visit, reading) }
         readAhead = nil
         var request = ColdRequest(bytesMax: Self.readAheadBytesMax)
         var coldKeys: [[UInt8]] = []
@@ -87,15 +89,23 @@ final class PartitionIndex: DerivedIndex {
                     coldKeys.append(key)
                     continue
                 }
-                let bytes = update(key, in: visit, stemmer, memory)
+                let bytes = update(key, in: visit, reading)
                 if keysLeft > 0 {
                     keysLeft -= 1
                 } else {
                     stepsLeft -= Self.stepsPerDocument + bytes / Self.bytesPerStep
                 }
-            } else if let position = scanPosition {
+            } else if let position = scanPosition, !deferred.isDue {
                 scanPosition = visit.visitKeys(Self.database, from: position) {
-                    if covers($0.name) { markDirty($0.name) }
+                    guard covers($0.name), !visit.defers($0.name, database: Self.database, to: &deferred) else {
+                        return
+                    }
+                    markDirty($0.name)
+                }
+                stepsLeft -= 1
+            } else if !deferred.isEmpty {
+                for name in deferred.takeNames(countMax: 64, in: visit.partition).reversed() {
+                    name.withView { _ = markDirty($0) }
                 }
                 stepsLeft -= 1
             } else {
@@ -106,12 +116,12 @@ final class PartitionIndex: DerivedIndex {
     }
 
     /// Returns about how many bytes it has indexed.
-    private func update(_ name: [UInt8], in visit: PartitionVisit, _ stemmer: Stemmer, _ memory: RequestMemory) -> Int {
+    private func update(_ name: [UInt8], in visit: PartitionVisit, _ reading: Reading) -> Int {
         name.withView { name in
             let position = Int(UInt32(truncatingIfNeeded: visit.hash(of: name)))
             let place = place(of: position)
             let part = parts[place]
-            let bytes = read(visit.key(name, database: Self.database), into: part, at: position, stemmer, memory)
+            let bytes = read(name, in: visit, into: part, at: position, reading)
             earliestDeadlineMilliseconds = min(earliestDeadlineMilliseconds, part.earliestDeadlineMilliseconds)
             guard let successors = part.makeSuccessors() else { return bytes }
             parts.replaceSubrange(place...place, with: successors)
@@ -120,8 +130,9 @@ final class PartitionIndex: DerivedIndex {
     }
 
     private func read(
-        _ key: KeyHandle, into part: IndexPart, at position: Int, _ stemmer: Stemmer, _ memory: RequestMemory
+        _ name: ByteView, in visit: PartitionVisit, into part: IndexPart, at position: Int, _ reading: Reading
     ) -> Int {
+        let key = visit.key(name, database: Self.database)
         guard key.type == definition.documentType, let document = key.peekCollection() else {
             part.remove(key.name)
             // After a conflict, this value may hide a document until it expires.
@@ -134,9 +145,43 @@ final class PartitionIndex: DerivedIndex {
         if document.hasFieldDeadlines {
             document.forEach { field in deadline = [deadline, field.deadlineMilliseconds].compactMap(\.self).min() }
         }
-        let matches = Result { () throws(SearchError) in try definition.matches(in: document, memory: memory) }
-        part.insert(key.name, at: position, matches: matches, deadlineMilliseconds: deadline, stemmer: stemmer)
+        guard let traits = traits(of: document, in: visit, reading) else {
+            part.remove(name)
+            // The filter may hold once a field has expired.
+            if let deadline { part.insertOther(name, at: position, deadlineMilliseconds: deadline) }
+            return 0
+        }
+        let matches = Result { () throws(SearchError) in try definition.matches(in: document, memory: reading.memory) }
+        part.insert(
+            name, at: position, matches: matches, deadlineMilliseconds: deadline, traits: traits,
+            stemmer: reading.stemmer)
         return ((try? matches.get()) ?? []).joined().reduce(0) { $0 + $1.byteCount }
+    }
+
+    /// Nil for a key that the options of the index exclude.
+    private func traits(of document: CollectionHandle, in visit: PartitionVisit, _ reading: Reading)
+        -> DocumentRules.Traits?
+    {
+        if let since = definition.sinceUnixMilliseconds {
+            var isRecent = false
+            document.forEach { isRecent = isRecent || document.stamp(of: $0).unixMilliseconds >= since }
+            if !isRecent { return nil }
+        }
+        guard let rules = definition.rules, let values = reading.ruleValues else { return DocumentRules.Traits() }
+        return rules.traits(of: document.key.name, PartitionLoader(visit: visit, reading: values))
+    }
+
+    /// What the keys of one slice are read with.
+    private struct Reading {
+        let stemmer: Stemmer
+        let memory: RequestMemory
+        let ruleValues: RowReading?
+
+        init(_ index: SearchIndex, memory: RequestMemory) {
+            self.memory = memory
+            stemmer = Stemmer(language: index.schema.language)
+            ruleValues = index.rules.map { RowReading($0.layout, keepsDigits: false, index.schema, memory: memory) }
+        }
     }
 }
 

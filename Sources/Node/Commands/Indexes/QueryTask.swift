@@ -2,6 +2,7 @@
 import A2Base
 import A2Keyspace
 import A2NodeState
+import A2Options
 import A2RESP
 import A2Search
 import Synchronization
@@ -20,7 +21,7 @@ final class QueryTask: IndexTask {
         throws(CommandError)
     {
         let text = arguments[2].array
-        let words = arguments.dropFirst(3).words
+        let words = (setting.isPart ? [] : setting.node.queryDefaults) + arguments.dropFirst(3).words
         let plan = try searching { () throws(SearchError) in
             try aggregates
                 ? QueryPlan(aggregate: text, words: words, index.schema)
@@ -28,7 +29,7 @@ final class QueryTask: IndexTask {
         }
         let memory = RequestMemory(setting.node)
         run = QueryRun(plan, onlyCollects: setting.isPart, bytesMax: memory.temporaryBytesMax)
-        reading = RowReading(plan, index.schema, memory: memory)
+        reading = RowReading(plan.layout, keepsDigits: plan.hitFormat != nil, index.schema, memory: memory)
         self.user = user
         super.init(index, setting)
     }
@@ -80,7 +81,7 @@ final class QueryTask: IndexTask {
     }
 
     override func addFindings(from reader: inout ByteReader) throws(CommandError) {
-        try searching { () throws(SearchError) in try run.addFindings(from: &reader) }
+        run.addFindings(from: &reader)
     }
 
     override func writeReply(to reply: inout ReplyWriter, randomWord: UInt64) throws(CommandError) {
@@ -96,6 +97,27 @@ final class QueryTask: IndexTask {
         // Lua and JavaScript hold this number exactly.
         try cursor.reply(
             to: &reply, id: Int64(randomWord >> 12) + 1, setting.node, nowMilliseconds: setting.nowMilliseconds)
+    }
+}
+
+extension Node {
+    /// The settings for queries, as options that the client's own override. Other nodes get them with the query.
+    var queryDefaults: [[UInt8]] {
+        let settings = settings
+        let dialect = settings.integer(.searchDefaultDialect)
+        let timeout = settings.integer(.searchTimeout)
+        let words = (dialect == 1 ? [] : ["DIALECT", "\(dialect)"]) + (timeout == 0 ? [] : ["TIMEOUT", "\(timeout)"])
+        return words.map { Array($0.utf8) }
+    }
+}
+
+extension SearchIndex {
+    /// The text of FT.EXPLAIN.
+    public func explanation(of arguments: Arguments, on node: Node) throws(CommandError) -> String {
+        let words = node.queryDefaults + arguments.dropFirst(3).words
+        return try searching { () throws(SearchError) in
+            try QueryPlan(search: arguments[2].array, words: words, schema).explanation
+        }
     }
 }
 
@@ -140,7 +162,8 @@ private final class ResultPage {
         var reply = ReplyWriter()
         reply.protocolVersion = protocolVersion
         let hasContent = format?.hasContent ?? true
-        let partCount = [format != nil, format?.scoreSlot != nil, format?.hasSortKey == true, hasContent].count { $0 }
+        let slotCount = [format?.scoreSlot, format?.payloadSlot].count { $0 != nil }
+        let partCount = slotCount + [format != nil, format?.hasSortKey == true, hasContent].count { $0 }
         for row in rows {
             if hasMaps { reply.map(partCount + 1) }
             if format != nil {
@@ -150,6 +173,10 @@ private final class ResultPage {
             if let slot = format?.scoreSlot {
                 if hasMaps { reply.simple("score") }
                 if case .number(let score) = row.values[slot] { reply.double(score) } else { reply.null() }
+            }
+            if let slot = format?.payloadSlot {
+                if hasMaps { reply.simple("payload") }
+                reply.bulk(bytes: row.values[slot]?.text)
             }
             if let format, format.hasSortKey {
                 if hasMaps { reply.simple("sortkey") }

@@ -9,19 +9,33 @@ import A2Search
 /// Its bytes are the arguments of FT.CREATE, so every node reads them with the parser of that command.
 public final class SearchIndex: StoredIndex, @unchecked Sendable {
     let schema: Schema
-    /// The arguments after the name.
+    let rules: DocumentRules?
+    /// The arguments after the name, without SKIPINITIALSCAN: an export has all keys written anew.
     public let words: [[UInt8]]
+    /// With SKIPINITIALSCAN, only the keys that were written at this time or later are documents. It follows the words.
+    public let sinceUnixMilliseconds: Int64?
     /// One for each field of an index on JSON.
     let paths: [DocumentPath]
     let fingerprint: UInt32
 
     private static let bytesMax = 1 << 20
 
-    public init(name: [UInt8], words: [[UInt8]]) throws(CommandError) {
+    public init(
+        name: [UInt8], words written: [[UInt8]], sinceUnixMilliseconds: Int64? = nil, nowMilliseconds: Int64 = 0
+    )
+        throws(CommandError)
+    {
+        guard written.reduce(name.count, { $0 + $1.count + 1 }) <= Self.bytesMax else {
+            throw .fixed("ERR the definition of an index is larger than 1 MB")
+        }
+        let schema = try searching { () throws(SearchError) in try Schema(words: written) }
+        let skipped = Set(schema.initialScanOptions)
+        let words = written.indices.filter { !skipped.contains($0) }.map { written[$0] }
+        self.sinceUnixMilliseconds = skipped.isEmpty ? sinceUnixMilliseconds : nowMilliseconds
         var bytes = ByteBuffer()
         bytes.append(words: [name] + words)
-        guard bytes.count <= Self.bytesMax else { throw .fixed("ERR the definition of an index is larger than 1 MB") }
-        let schema = try searching { () throws(SearchError) in try Schema(words: words) }
+        if let since = self.sinceUnixMilliseconds { bytes.append(littleEndian: UInt64(bitPattern: since)) }
+        rules = try? DocumentRules(schema)
         self.schema = schema
         self.words = words
         fingerprint = crc32c(bytes.view)
@@ -39,8 +53,9 @@ public final class SearchIndex: StoredIndex, @unchecked Sendable {
         if let same = known.indexes.first(where: { $0.bytes.withView { $0 == bytes } }) { return same as? SearchIndex }
         var reader = ByteReader(bytes)
         let words = reader.words()
+        let since = reader.isAtEnd ? nil : Int64(bitPattern: reader.littleEndian(UInt64.self))
         guard reader.isValid, let name = words.first else { return nil }
-        return try? SearchIndex(name: name, words: Array(words.dropFirst()))
+        return try? SearchIndex(name: name, words: Array(words.dropFirst()), sinceUnixMilliseconds: since)
     }
 
     var documentType: ValueType { schema.keyType == .hash ? .hash : .json }

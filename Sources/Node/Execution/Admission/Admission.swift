@@ -371,7 +371,9 @@ struct Admission {
     }
 
     private func isPaused(_ loop: LoopConditions, _ declaredRules: (ScriptCall, Arguments) -> ScriptRules?) -> Bool {
-        guard loop.pause != .off || loop.waitsForDisk, !flags.contains(.allowBusy) else { return false }
+        guard loop.pause != .off || loop.waitsForDisk, !flags.contains(.allowBusy),
+            command.pointee.accepts(argumentCount: arguments.count)
+        else { return false }
         if loop.waitsForDisk, flags.mayWrite || executed?.hasWrites == true { return true }
         // The client that paused must be able to end the pause.
         guard loop.pause == .writes else { return loop.pause == .all && !flags.contains(.managesClients) }

@@ -14,7 +14,8 @@ let indexCommands: [Command] = [
     Command(
         name: "FT.CREATE", arity: -5, impact: .administers, flags: [defines, .denyOutOfMemory, .createsIndex],
         arguments: """
-            index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] [LANGUAGE language] [SCORE score] \
+            index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] [FILTER expression] [LANGUAGE language] \
+            [LANGUAGE_FIELD field] [SCORE score] [SCORE_FIELD field] [PAYLOAD_FIELD field] [SKIPINITIALSCAN] \
             [STOPWORDS count [word ...]] SCHEMA field [AS name] <TEXT | TAG | NUMERIC | GEO | VECTOR> [option ...]
             """,
         summary: "Defines a search index for the whole cluster. Each node builds it from the keys that it holds.",
@@ -94,7 +95,8 @@ private func create(_ call: inout Invocation) throws(CommandError) {
     guard contents.indexes.count < indexCountMax else {
         throw .built("ERR the cluster has \(indexCountMax) indexes already")
     }
-    try call.store(SearchIndex(name: name, words: call.arguments.dropFirst(2).words))
+    try call.store(
+        SearchIndex(name: name, words: call.arguments.dropFirst(2).words, nowMilliseconds: call.nowMilliseconds))
 }
 
 @Sendable
@@ -105,7 +107,8 @@ private func alter(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.isWord(2, "schema"), call.arguments.isWord(3, "add") else {
         throw .fixed("ERR a2's search supports only FT.ALTER index SCHEMA ADD")
     }
-    try call.store(SearchIndex(name: former.name, words: former.words + call.arguments.dropFirst(4).words))
+    let words = former.words + call.arguments.dropFirst(4).words
+    try call.store(SearchIndex(name: former.name, words: words, sinceUnixMilliseconds: former.sinceUnixMilliseconds))
 }
 
 @Sendable

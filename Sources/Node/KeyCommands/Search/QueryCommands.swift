@@ -14,7 +14,8 @@ let queryCommands: [Command] = [
     Command(
         name: "FT.SEARCH", arity: -3, flags: [.readOnly, .walks], reach: .index, spread: .everyHome(.findings),
         arguments: """
-            index query [NOCONTENT] [VERBATIM] [NOSTOPWORDS] [WITHSCORES] [WITHSORTKEYS] [INKEYS count key [key ...]] \
+            index query [NOCONTENT] [VERBATIM] [NOSTOPWORDS] [WITHSCORES] [WITHPAYLOADS] [WITHSORTKEYS] \
+            [FILTER field min max] [GEOFILTER field longitude latitude radius unit] [INKEYS count key [key ...]] \
             [INFIELDS count field [field ...]] [RETURN count field [field ...]] [SLOP slop] [INORDER] \
             [LANGUAGE language] [SCORER scorer] [SORTBY field [ASC | DESC]] [LIMIT offset count] \
             [TIMEOUT milliseconds] [PARAMS count name value [name value ...]] [DIALECT dialect]
@@ -33,6 +34,15 @@ let queryCommands: [Command] = [
             """,
         summary: "Passes the matches of a query through steps that compute, filter, group and sort rows.",
         since: "8.0.0", group: "search", complexity: queryCost, tips: "nondeterministic_output_order",
+        handler: walkIndex),
+    Command(
+        name: "FT.EXPLAIN", arity: -3, flags: [.readOnly],
+        arguments: "index query [PARAMS count name value [name value ...]] [DIALECT dialect]",
+        summary: "Shows how a query is understood, as a tree.", since: "8.0.0", group: "search", handler: explain),
+    Command(
+        name: "FT.TAGVALS", arity: 3, flags: [.readOnly, .walks], reach: .index, spread: .everyHome(.findings),
+        arguments: "index field", summary: "Lists the distinct tags that the documents have in a field.",
+        since: "8.0.0", group: "search", complexity: "O(N) for N documents.", tips: "nondeterministic_output_order",
         handler: walkIndex),
     Command(
         name: "FT.CURSOR", arity: -2, summary: "Groups the subcommands for the cursors of FT.AGGREGATE.",
@@ -67,6 +77,15 @@ extension Invocation {
         }
         return (taken as? QueryCursor).map { (id, $0) }
     }
+}
+
+@Sendable
+private func explain(_ call: inout Invocation) throws(CommandError) {
+    guard let index = call.node.indexes.index(call.arguments[1], for: call.session) else {
+        throw .noIndex(call.arguments[1])
+    }
+    try index.requireAccess(by: call.session, call.command, call.arguments)
+    call.reply.bulk(try index.explanation(of: call.arguments, on: call.node))
 }
 
 @Sendable

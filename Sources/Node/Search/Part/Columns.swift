@@ -92,22 +92,32 @@ struct VectorColumn {
     private var singles: [Float] = []
     private var doubles: [Double] = []
     private var documents: [UInt32] = []
+    /// Nil for a field that is scanned exactly, and while there are few vectors.
+    private var signs: SignCodes?
 
-    var footprintBytes: Int { singles.footprintBytes + doubles.footprintBytes + documents.footprintBytes }
+    var footprintBytes: Int {
+        singles.footprintBytes + doubles.footprintBytes + documents.footprintBytes + (signs?.footprintBytes ?? 0)
+    }
 
-    mutating func append(_ vector: Vector, of document: Int) {
+    mutating func append(_ vector: Vector, of document: Int, _ format: VectorFormat) {
         documents.append(UInt32(document))
         switch vector {
         case .single(let components):
             singles.makeRoom(for: components.count)
             singles += components
+            signs?.append(components[...])
+            if signs?.needsNewCentre != false { encodeSigns(format) }
         case .double(let components):
             doubles.makeRoom(for: components.count)
             doubles += components
         }
     }
 
-    func copy(_ numbers: Renumbering) -> VectorColumn {
+    private mutating func encodeSigns(_ format: VectorFormat) {
+        if format.hasSignCodes, documents.count >= SignCodes.vectorCountMin { signs = SignCodes(singles, format) }
+    }
+
+    func copy(_ numbers: Renumbering, _ format: VectorFormat) -> VectorColumn {
         let kept = documents.indices.filter { numbers[Int(documents[$0])] != nil }
         func copy<Scalar>(of components: [Scalar]) -> [Scalar] {
             let dimensions = components.count / max(documents.count, 1)
@@ -120,25 +130,34 @@ struct VectorColumn {
         column.singles = copy(of: singles)
         column.doubles = copy(of: doubles)
         column.documents = documents.compactMap { numbers[Int($0)].map { UInt32($0) } }
+        column.encodeSigns(format)
         return column
     }
 
-    /// For each document the distance of its nearest vector; NaN if it has none, or is no candidate.
-    func distances(to target: Vector, _ metric: VectorFormat.Metric, among candidates: DocumentSet, documentCount: Int)
-        -> [Double]
-    {
-        var distances = [Double](repeating: .nan, count: documentCount)
-        for index in documents.indices where candidates.contains(Int(documents[index])) {
-            let found =
-                switch target {
-                case .single(let components): Double(distance(ofSingles: index, to: components, metric))
-                case .double(let components): distance(ofDoubles: index, to: components, metric)
-                }
+    /// Visits the candidates' vectors with their distances. It may leave out those that are farther than `limit`.
+    @inline(always)
+    func measure(
+        _ target: VectorTarget, among candidates: DocumentSet, limit: Double,
+        _ body: (_ document: Int, _ distance: Double) -> Void
+    ) {
+        let metric = target.format.metric
+        func visit(_ index: Int, _ distance: @autoclosure () -> Double) {
+            guard case let document = Int(documents[index]), candidates.contains(document) else { return }
             // Components that are not finite put a vector last.
-            let document = Int(documents[index])
-            distances[document] = .minimum(distances[document], found.isNaN ? .infinity : found)
+            let distance = distance()
+            body(document, distance.isNaN ? .infinity : distance)
         }
-        return distances
+        switch target.vector {
+        case .double(let components):
+            for index in documents.indices { visit(index, distance(ofDoubles: index, to: components, metric)) }
+        case .single(let components):
+            func measure(_ index: Int) { visit(index, Double(distance(ofSingles: index, to: components, metric))) }
+            // The estimates of all vectors cost as much as the distances of a few.
+            guard let signs, limit < .infinity, 16 * candidates.count > documents.count else {
+                return documents.indices.forEach(measure)
+            }
+            signs.forEachVector(near: components, limit: Float(limit), margin: target.margin, measure)
+        }
     }
 
     /// As in Redis, the Euclidean distance is squared, and the others are 1 minus the inner product.

@@ -14,12 +14,12 @@ enum FieldContent {
     case strings([[UInt8]])
     case numbers([Double])
     case places([Coordinates])
-    case vectors([Vector])
+    case vectors([Vector], VectorFormat)
 
     /// Fails for a value that does not fit the field. As in Redis, the whole document is then left out.
     init(_ matches: [StoredValue], for field: Field, in keyType: Schema.KeyType) throws(SearchError) {
         if let format = field.vectorFormat {
-            self = .vectors(try Self.components(of: matches, format, in: keyType).map { Vector($0, format) })
+            self = .vectors(try Self.components(of: matches, format, in: keyType).map { Vector($0, format) }, format)
             return
         }
         var strings: [[UInt8]] = []

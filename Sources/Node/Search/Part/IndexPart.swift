@@ -51,6 +51,8 @@ public final class IndexPart {
     private var failed = DocumentSet()
     public private(set) var latestFailure: Failure?
     private var deadlines = Column<Int64>()
+    /// Of the documents that have a score of their own.
+    private var scores = Column<Double>()
     /// Until then `removeDue` has nothing to do.
     public private(set) var earliestDeadlineMilliseconds = Int64.max
     let text: TextIndex
@@ -76,13 +78,28 @@ public final class IndexPart {
 
     /// One more than the highest number.
     var numberCount: Int { keyOfDocument.count }
-    public var failureCount: Int { failed.count }
 
     public var footprintBytes: Int {
         keys.footprintBytes + documentOfKey.footprintBytes + 2 * keyOfDocument.footprintBytes + 3
             * current.footprintBytes
-            + deadlines.footprintBytes + text.footprintBytes + sortKeys.footprintBytes
+            + deadlines.footprintBytes + scores.footprintBytes + text.footprintBytes + sortKeys.footprintBytes
             + fields.reduce(fields.footprintBytes) { $0 + $1.footprintBytes }
+    }
+
+    public var census: IndexCensus {
+        var census = IndexCensus()
+        let indexes = [text.words] + fields.map(\.tags)
+        census[.failures] = failed.count
+        census[.footprintBytes] = footprintBytes
+        census[.numbers] = numberCount
+        census[.terms] = text.words.terms.count
+        census[.postings] = indexes.reduce(0) { $0 + $1.postingCount }
+        census[.postingBytes] = indexes.reduce(0) { $0 + $1.postingBytes }
+        census[.positions] = text.words.positionCount
+        census[.positionBytes] = text.words.positionBytes
+        census[.keyBytes] = keys.footprintBytes
+        census[.documentBytes] = documentOfKey.footprintBytes + 2 * keyOfDocument.footprintBytes
+        return census
     }
 
     // MARK: Copying
@@ -113,15 +130,16 @@ public final class IndexPart {
         copy.live = numbers.apply(to: live)
         copy.failed = numbers.apply(to: failed)
         copy.latestFailure = latestFailure
+        copy.scores = scores.copy(numbers)
         copy.text.copy(text, numbers)
         invariant(copy.staleCount == 0, "a key has two current numbers in an index")
         invariant(copy.text.lengths.count == copy.numberCount, "a copy of a text index has lost documents")
-        copy.fields = fields.map { former in
+        copy.fields = zip(fields, schema.fields).map { former, definition in
             var field = FieldIndex(tags: InvertedIndex(seed: seed))
             field.tags.copy(former.tags, numbers)
             field.numbers = former.numbers.copy(numbers)
             field.places = former.places.copy(numbers)
-            field.vectors = former.vectors.copy(numbers)
+            if let format = definition.vectorFormat { field.vectors = former.vectors.copy(numbers, format) }
             field.sortKeys = former.sortKeys.copy(numbers) {
                 sortKeys.withTerm(Int($0)) { UInt32(copy.sortKeys.insert($0)) }
             }
@@ -152,9 +170,10 @@ public final class IndexPart {
     /// `matches` has the values at the identifier of each field. The deadline is the first at which one may change.
     public func insert(
         _ key: ByteView, at position: Int, matches: Result<[[StoredValue]], SearchError>, deadlineMilliseconds: Int64?,
-        stemmer: Stemmer
+        traits: DocumentRules.Traits, stemmer: Stemmer
     ) {
         let number = appendNumber(for: key, at: position, deadlineMilliseconds: deadlineMilliseconds)
+        if let score = traits.score { scores.append(score, of: number) }
         var texts: [(field: Int, values: [[UInt8]])] = []
         do throws(SearchError) {
             let matches = try matches.get()
@@ -174,7 +193,8 @@ public final class IndexPart {
             failed.insert(number)
             latestFailure = Failure(key: key.array, reason: error.text)
         }
-        text.append(texts, schema, stemmer)
+        let foreign = traits.language.flatMap { $0 == schema.language ? nil : Stemmer(language: $0) }
+        text.append(texts, schema, stemmer, foreign: foreign)
         invariant(text.lengths.count == numberCount, "the text index numbers its documents differently")
     }
 
@@ -202,7 +222,8 @@ public final class IndexPart {
         switch content {
         case .numbers(let numbers): for number in numbers { fields[field].numbers.append(number, of: document) }
         case .places(let places): for place in places { fields[field].places.append(place, of: document) }
-        case .vectors(let vectors): for vector in vectors { fields[field].vectors.append(vector, of: document) }
+        case .vectors(let vectors, let format):
+            for vector in vectors { fields[field].vectors.append(vector, of: document, format) }
         case .strings(let strings):
             if definition.hasSortKeys, let first = strings.first {
                 let sortKey = (definition.has(.sortsUnchanged) ? first : first.lowercased).withView {
@@ -255,6 +276,8 @@ public final class IndexPart {
 
     func document(of key: ByteView) -> Int? { keys.number(of: key).map { Int(documentOfKey[$0]) } }
 
+    func score(of document: Int) -> Double { scores.firstValue(of: document) ?? schema.score }
+
     fileprivate var liveTotals: TextTotals {
         let totals = knownLiveTotals ?? text.totals(of: live)
         knownLiveTotals = totals
@@ -289,5 +312,34 @@ public struct PartSlice {
     public var documentCount: Int { documents.count }
     public var keys: [[UInt8]] { keys(of: documents.numbers) }
 
+    /// The distinct tags that these documents have in a field.
+    public func forEachTag(in field: Int, _ body: (ByteView) -> Void) {
+        guard case let documents = documents, !documents.isEmpty else { return }
+        let tags = part.fields[field].tags
+        for term in 0..<tags.terms.count {
+            var isUsed = false
+            tags.forEachPosting(of: term) { isUsed = isUsed || documents.contains($0.document) }
+            if isUsed { tags.terms.withTerm(term, body) }
+        }
+    }
+
     public func keys(of documents: [Int]) -> [[UInt8]] { documents.map { part.withKey(of: $0, \.array) } }
+}
+
+/// The sizes that FT.INFO sums over the parts. Stale entries count until their part is copied.
+public struct IndexCensus {
+    /// Nodes exchange the first three.
+    public enum Figure: Int, CaseIterable {
+        case documents, failures, footprintBytes
+        case numbers, terms, postings, postingBytes, positions, positionBytes, keyBytes, documentBytes
+    }
+
+    private var figures = Figure.allCases.map { _ in 0 }
+
+    public init() {}
+
+    public subscript(figure: Figure) -> Int {
+        get { figures[figure.rawValue] }
+        set { figures[figure.rawValue] = newValue }
+    }
 }

@@ -26,6 +26,20 @@ final class TermTable {
         return bytes.withView { body($0.slice(start, ends[number] - start)) }
     }
 
+    @inline(always)
+    func forEachTerm(beginningWith prefix: [UInt8], _ body: (_ number: Int, _ term: ByteView) -> Void) {
+        let ends = ends
+        bytes.withView { bytes in
+            var end = 0
+            terms: for number in ends.indices {
+                let start = exchange(&end, with: ends[number])
+                guard end - start >= prefix.count else { continue }
+                for offset in prefix.indices where bytes[start + offset] != prefix[offset] { continue terms }
+                body(number, bytes.slice(start, end - start))
+            }
+        }
+    }
+
     /// Reads byte by byte, because lending a view would retain and release the array.
     @inline(always)
     func isTerm(_ number: Int, after other: [UInt8]) -> Bool {
@@ -106,6 +120,9 @@ final class InvertedIndex {
     /// For each term, the offset of its latest posting; -1 before the first.
     private var latest: [Int] = []
     private var copiedBytes = 0
+    private(set) var postingCount = 0
+    private(set) var positionCount = 0
+    private(set) var positionBytes = 0
 
     var postingBytes: Int { postings.count }
     var isScattered: Bool { postings.count - copiedBytes > 1024 + copiedBytes / 4 }
@@ -127,7 +144,7 @@ final class InvertedIndex {
                 number = term
                 beginPosting(term: term, document: document, field: posting.field, count: posting.count)
                 var steps = posting.positions
-                for _ in 0..<posting.count { append(varint: Int(steps.varint())) }
+                for _ in 0..<posting.count { append(positionStep: Int(steps.varint())) }
             }
             return number
         }
@@ -148,10 +165,18 @@ final class InvertedIndex {
     func add(term: Int, document: Int, field: Int, positions: some Collection<Int>) {
         beginPosting(term: term, document: document, field: field, count: positions.count)
         var previous = 0
-        for position in positions { append(varint: position - exchange(&previous, with: position)) }
+        for position in positions { append(positionStep: position - exchange(&previous, with: position)) }
+    }
+
+    private func append(positionStep: Int) {
+        let start = postings.count
+        append(varint: positionStep)
+        positionCount += 1
+        positionBytes += postings.count - start
     }
 
     private func beginPosting(term: Int, document: Int, field: Int, count: Int) {
+        postingCount += 1
         let offset = exchange(&latest[term], with: postings.count)
         append(varint: offset < 0 ? 0 : postings.count - offset)
         append(varint: document)
@@ -188,6 +213,6 @@ final class InvertedIndex {
 
     func forEachTerm(matching pattern: TermPattern, _ body: (Int) -> Void) {
         if case .exact(let term) = pattern { return term.withView(terms.number(of:)).map(body) ?? () }
-        for number in 0..<terms.count where terms.withTerm(number, pattern.matches) { body(number) }
+        terms.forEachTerm(beginningWith: pattern.literalPrefix) { if pattern.matches($1) { body($0) } }
     }
 }

@@ -17,7 +17,9 @@ final class TextIndex {
     private(set) var topFrequencies: [Float] = []
 
     private static var chainEnd: UInt32 { .max }
-    /// Keeps phrases from spanning two values.
+    /// A word is in one chain, so its stem in another language is indexed as a word that begins with this byte.
+    private static var foreignMark: UInt8 { 0xFF }
+    /// Keeps phrases, and words within a slop, from spanning two values of a field. Only phrases cannot span two fields.
     private static var positionGap: Int { 100 }
 
     init(seed: UInt64) {
@@ -49,27 +51,34 @@ final class TextIndex {
         return totals
     }
 
-    /// Adds the next document. Call it for every number, also without texts.
-    func append(_ texts: [(field: Int, values: [[UInt8]])], _ schema: Schema, _ stemmer: Stemmer) {
+    /// Adds the next document. Call it for every number, also without texts. `foreign` is for a document in another language.
+    func append(
+        _ texts: [(field: Int, values: [[UInt8]])], _ schema: Schema, _ stemmer: Stemmer, foreign: Stemmer? = nil
+    ) {
         var position = 0
         var length = 0.0
         var topFrequency = 0.0
         for (field, values) in texts {
             var occurrences: [(word: Int, position: Int)] = []
-            for value in values {
+            var foreignStemCount = 0
+            for (index, value) in values.enumerated() {
                 if value.isEmpty, schema.fields[field].has(.indexesEmpty) {
                     occurrences.append((number(of: [], stemmer), position))
                 }
                 value.forEachWord { word in
                     guard !schema.stopWords.contains(word) else { return }
                     occurrences.append((number(of: word, stemmer), position))
+                    if let stem = foreign?.stem(of: word), stem != word {
+                        occurrences.append((number(of: [Self.foreignMark] + stem, stemmer), position))
+                        foreignStemCount += 1
+                    }
                     position += 1
                 }
-                position += Self.positionGap
+                position += index + 1 < values.count ? Self.positionGap : 1
             }
             occurrences.sort(by: <)
             let weight = schema.fields[field].textWeight ?? 1
-            length += weight * Double(occurrences.count)
+            length += weight * Double(occurrences.count - foreignStemCount)
             var rest = occurrences[...]
             while let word = rest.first?.word {
                 let run = rest.prefix { $0.word == word }
@@ -87,7 +96,8 @@ final class TextIndex {
         guard number == previousWordOfStem.count else { return number }
         previousWordOfStem.makeRoom(for: 1)
         previousWordOfStem.append(Self.chainEnd)
-        if case let stem = stemmer.stem(of: word), stem != word { stem.withView { link(number, toStem: $0) } }
+        let stem = word.first == Self.foreignMark ? Array(word.dropFirst()) : stemmer.stem(of: word)
+        if stem != word { stem.withView { link(number, toStem: $0) } }
         return number
     }
 
@@ -99,7 +109,12 @@ final class TextIndex {
 
     /// Visits the numbers of the words that a pattern stands for.
     private func forEachWord(matching pattern: TermPattern, _ body: (Int) -> Void) {
-        guard case .inflections(let stem) = pattern else { return words.forEachTerm(matching: pattern, body) }
+        if case .exact = pattern { return words.forEachTerm(matching: pattern, body) }
+        guard case .inflections(let stem) = pattern else {
+            return words.forEachTerm(matching: pattern) { word in
+                if words.terms.withTerm(word, { $0.raw.first != Self.foreignMark }) { body(word) }
+            }
+        }
         if let number = stem.withView(stems.number(of:)) { forEachWord(ofStem: number, body) }
     }
 

@@ -133,22 +133,13 @@ extension QueryPlan {
             let slot = try layout.slot(of: property)
             if !keySlots.contains(slot) { keySlots.append(slot) }
         }
-        var inputs: [Int?] = []
-        for reducer in written {
-            inputs.append(reducer.arguments.isEmpty ? nil : try layout.slot(of: reducer.arguments[0]))
-        }
-        layout.group(by: keySlots)
         var reducers: [Reducer] = []
-        for ((name, arguments, alias), input) in zip(written, inputs) {
-            guard let function = Reducer.Function(rawValue: name.keyword) else {
-                throw .declined("the reducer \(name.shown)")
-            }
-            guard arguments.count == (function == .count ? 0 : 1) else {
-                throw .badArgument(function.rawValue, "wrong number of arguments")
-            }
-            let generated = Array("__generated_alias".utf8) + (name + (arguments.first?.withoutAtSign ?? [])).lowercased
-            let output = try layout.add(.computed, named: alias ?? generated)
-            reducers.append(Reducer(function: function, input: input, output: output))
+        for reducer in written { reducers.append(try Reducer(reducer.function, reducer.arguments, &layout)) }
+        layout.group(by: keySlots)
+        for (index, (name, arguments, alias)) in written.enumerated() {
+            let suffix = name + arguments.map(\.withoutAtSign).joined(separator: ",".utf8)
+            let generated = Array("__generated_alias".utf8) + suffix.lowercased
+            reducers[index].output = try layout.add(.computed, named: alias ?? generated)
         }
         steps.append(.group(keySlots: keySlots, reducers))
     }

@@ -6,6 +6,7 @@ public struct QueryPlan {
     public struct HitFormat: Sendable {
         public internal(set) var hasContent = true
         public internal(set) var scoreSlot: Int?
+        public internal(set) var payloadSlot: Int?
         public internal(set) var hasSortKey = false
         public internal(set) var sortSlot: Int?
     }

@@ -17,6 +17,8 @@ public final class QueryRun {
     /// If the first step sorts, a row that it would drop need not be loaded.
     private let sorter: Sorter?
     private var source: RowSource?
+    /// The rows of other runs, and how far each has been read. The last comes first.
+    private var findings: [(bytes: [UInt8], offset: Int)] = []
     public private(set) var matchCount = 0
     /// Nil if every score is zero.
     private let scores: Scores?
@@ -52,8 +54,9 @@ public final class QueryRun {
         if source == nil {
             source = RowSource(plan.layout, Matcher(slice.part, plan.query), scores, bytesMax: pipeline.bytesMax)
         }
-        guard let source, case let matches = source.matcher.matches(in: slice.part, among: documents), !matches.isEmpty
-        else { return slice.end }
+        guard let source else { return slice.end }
+        let matches = source.matcher.matches(in: slice.part, among: documents, distanceMax: distanceMax)
+        if matches.isEmpty { return slice.end }
         var contenders: [Int] = []
         if sorter?.countMax != 0 {
             scores?.compute(for: matches, source.matcher)
@@ -65,6 +68,12 @@ public final class QueryRun {
         matchCount +=
             end == slice.end ? matches.count : matches.filter { slice.part.positionOfDocument[$0] < end }.count
         return end
+    }
+
+    /// For KNN, the distance of the farthest of the nearest so far.
+    private var distanceMax: Double {
+        guard plan.query.nearest != nil, let sorter else { return .infinity }
+        return sorter.last?.values[sorter.keys[0].slot]?.number ?? .infinity
     }
 
     /// Returns the position of the first document that is left for another slice.
@@ -95,7 +104,21 @@ public final class QueryRun {
     }
 
     /// One slice of the work after the last match. Returns the next rows of the reply, if any are ready; nil at the end.
-    public func takeRows() throws(SearchError) -> [Row]? { try pipeline.takeRows() }
+    public func takeRows() throws(SearchError) -> [Row]? {
+        guard let (bytes, offset) = findings.last else { return try pipeline.takeRows() }
+        try bytes.withView { (bytes) throws(SearchError) in
+            var reader = ByteReader(bytes.dropFirst(offset))
+            var budget = RowBudget()
+            while !budget.isSpent, !reader.isAtEnd {
+                let row = Row(reading: &reader, slotCount: plan.layout.origins.count)
+                guard reader.isValid else { throw .unexpectedFindings }
+                budget.spend(bytes: row.footprintBytes)
+                try pipeline.add(row)
+            }
+            if reader.isAtEnd { findings.removeLast() } else { findings[findings.count - 1].offset += reader.offset }
+        }
+        return []
+    }
 
     /// How many rows the reply would have without its LIMIT. Valid once `takeRows` has returned a row, or nil.
     public var totalCount: Int {
@@ -103,13 +126,10 @@ public final class QueryRun {
         pipeline.totalCount(matchCount: matchCount, skippedStages: plan.query.nearest == nil ? 0 : 2)
     }
 
-    /// Reads the count of matches and the rows of another run, to the end or until the reader fails.
-    public func addFindings(from reader: inout ByteReader) throws(SearchError) {
+    /// Takes the count of matches and the rows of another run. `takeRows` reads these in slices.
+    public func addFindings(from reader: inout ByteReader) {
         matchCount += Int(min(reader.varint(), UInt64(WordReader.integerMax)))
-        while reader.isValid, !reader.isAtEnd {
-            let row = Row(reading: &reader, slotCount: plan.layout.origins.count)
-            if reader.isValid { try pipeline.add(row) }
-        }
+        findings.insert((reader.view(reader.remaining).array, 0), at: 0)
     }
 }
 
@@ -138,7 +158,9 @@ private final class RowSource {
             if bytes > bytesMax { throw .tooLarge }
             row.values.append(loaded)
         }
-        if layout.loadsAllFields { row.fields = try row.key.withView(loader.allFields(of:)) }
+        guard layout.loadsAllFields else { return row }
+        row.fields = try row.key.withView(loader.allFields(of:))
+        if let payload = layout.schema.payloadField { row.fields.removeAll { $0.name == payload } }
         return row
     }
 

@@ -21,6 +21,8 @@ public struct RowLayout: Sendable {
     public private(set) var named: [(name: [UInt8], slot: Int)] = []
     /// Rows have all fields of their documents too.
     var loadsAllFields = false
+    /// The rows are made before their documents are indexed.
+    var readsOnlyDocuments = false
     /// After a GROUPBY a row no longer stands for a document.
     private var isGrouped = false
 
@@ -65,12 +67,13 @@ public struct RowLayout: Sendable {
         _ = try add(origin ?? storedOrigin(of: name), named: alias)
     }
 
-    private static var keyName: [UInt8] { Array("__key".utf8) }
+    static var keyName: [UInt8] { Array("__key".utf8) }
 
     /// The slot that a step reads. A field of the schema need not have been loaded.
     mutating func slot(of property: [UInt8]) throws(SearchError) -> Int {
         let name = property.withoutAtSign
         if let known = named.first(where: { $0.name == name }) { return known.slot }
+        if readsOnlyDocuments { return try add(name == Self.keyName ? .key : storedOrigin(of: name), named: name) }
         if !isGrouped {
             if let origin = name == Self.keyName ? .key : sortingOrigin(of: name) {
                 return try add(origin, named: name)

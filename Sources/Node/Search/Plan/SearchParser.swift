@@ -6,6 +6,7 @@ extension QueryPlan {
         var query = QueryOptions()
         var format = HitFormat()
         var showsScores = false
+        var showsPayloads = false
         var returned: [(name: [UInt8], alias: [UInt8])]?
         var order: (name: [UInt8], isDescending: Bool)?
         var page = 0..<10
@@ -16,8 +17,7 @@ extension QueryPlan {
     /// Each is looked up in every part.
     private static var keyCountMax: Int { 65536 }
     private static let declinedOptions: Set<String> = [
-        "HIGHLIGHT", "SUMMARIZE", "EXPLAINSCORE", "EXPANDER", "PAYLOAD", "WITHPAYLOADS", "FILTER", "GEOFILTER",
-        "FORMAT",
+        "HIGHLIGHT", "SUMMARIZE", "EXPLAINSCORE", "EXPANDER", "PAYLOAD", "FORMAT",
     ]
 
     /// `words` follow the query.
@@ -35,6 +35,10 @@ extension QueryPlan {
         }
         var format = options.format
         if options.showsScores { format.scoreSlot = try layout.add(.score) }
+        if options.showsPayloads {
+            let origin = schema.payloadField.map { layout.storedOrigin(of: $0) }
+            format.payloadSlot = try layout.add(origin ?? .computed)
+        }
         if let (name, isDescending) = options.order {
             guard let origin = distances.first(where: { $0.name == name })?.origin ?? layout.sortingOrigin(of: name)
             else {
@@ -59,6 +63,12 @@ extension QueryPlan {
         switch option.keyword {
         case "NOCONTENT": options.format.hasContent = false
         case "WITHSCORES": options.showsScores = true
+        case "WITHPAYLOADS": options.showsPayloads = true
+        case "FILTER", "GEOFILTER":
+            let field = try reader.word(for: option.keyword)
+            var words: [[UInt8]] = []
+            for _ in 0..<(option.keyword == "FILTER" ? 2 : 4) { words.append(try reader.word(for: option.keyword)) }
+            options.query.ranges.append((field, words))
         case "WITHSORTKEYS": options.format.hasSortKey = true
         case "INKEYS": options.keys = try reader.list(for: "INKEYS")
         case "INFIELDS": options.query.fieldNames = try reader.list(for: "INFIELDS")
@@ -98,7 +108,8 @@ extension QueryPlan {
             distances.contains { $0.name == name } ? 0 : name == options.order?.name ? 1 : 2
         }
         for (name, alias) in (0...2).flatMap({ level in returned.filter { rank($0.name) == level } }) {
-            let origin = distances.first { $0.name == name }?.origin ?? layout.storedOrigin(of: name)
+            let known = name == RowLayout.keyName ? .key : distances.first { $0.name == name }?.origin
+            let origin = known ?? layout.storedOrigin(of: name)
             _ = try layout.add(origin, named: alias)
         }
     }

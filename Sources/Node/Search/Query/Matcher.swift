@@ -14,12 +14,13 @@ final class Matcher {
     }
 
     /// The part has at least one document. For KNN, all that have a vector match: the nearest are chosen across the parts.
-    func matches(in part: IndexPart, among documents: DocumentSet) -> DocumentSet {
+    /// Those that are farther than `distanceMax` cannot be among them.
+    func matches(in part: IndexPart, among documents: DocumentSet, distanceMax: Double) -> DocumentSet {
         self.part = part
-        for vector in distances.indices { distances[vector] = [] }
+        for vector in distances.indices { distances[vector].removeAll(keepingCapacity: true) }
         let found = matches(of: query.root, among: documents)
         guard let nearest = query.nearest else { return found }
-        return matches(of: .vectorRange(vector: nearest.vector, radius: .infinity), among: found)
+        return matches(of: .vectorRange(vector: nearest.vector, radius: distanceMax), among: found)
     }
 
     func matches(of node: QueryNode, among candidates: DocumentSet) -> DocumentSet {
@@ -42,10 +43,9 @@ final class Matcher {
         case .circle(let field, let center, let radiusMeters):
             return part.fields[field].places.documents(among: candidates) { center.meters(to: $0) <= radiusMeters }
         case .vectorRange(let vector, let radius):
-            let distances = measure(vector, among: candidates)
             // A radius that was read from a reply must include the vector that had this distance.
             let isSingle = query.vectors[vector].format.element != .float64
-            return candidates.filter { distances[$0] <= (isSingle ? Double(Float(radius)) : radius) }
+            return documents(among: candidates, within: isSingle ? Double(Float(radius)) : radius, of: vector)
         case .missing(let field): found = part.fields[field].missing
         case .keys(let keys): for key in keys { key.withView(part.document(of:)).map { found.insert($0) } }
         case .allOf(let nodes, let proximity):
@@ -61,13 +61,18 @@ final class Matcher {
     }
 
     /// The first evaluation of a node has the most candidates. Those for the scores repeat it with fewer.
-    private func measure(_ vector: Int, among candidates: DocumentSet) -> [Double] {
-        if distances[vector].isEmpty {
-            let target = query.vectors[vector]
-            distances[vector] = part.fields[target.field].vectors.distances(
-                to: target.vector, target.format.metric, among: candidates, documentCount: part.numberCount)
+    private func documents(among candidates: DocumentSet, within radius: Double, of vector: Int) -> DocumentSet {
+        var known = exchange(&distances[vector], with: [])
+        defer { distances[vector] = known }
+        guard known.isEmpty else { return candidates.filter { known[$0] <= radius } }
+        known += repeatElement(.nan, count: part.numberCount)
+        var found = DocumentSet()
+        let target = query.vectors[vector]
+        part.fields[target.field].vectors.measure(target, among: candidates, limit: radius) { document, distance in
+            known[document] = .minimum(known[document], distance)
+            if distance <= radius { found.insert(document) }
         }
-        return distances[vector]
+        return found
     }
 
     // MARK: Phrases

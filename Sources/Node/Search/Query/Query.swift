@@ -1,4 +1,6 @@
 /// A parsed query, with its fields resolved against a schema and its parameters filled in.
+import A2CIntrinsics
+
 struct Query {
     var root = QueryNode.nothing
     /// Nodes refer to these by position, so that a term has the same statistics in every part.
@@ -48,6 +50,13 @@ struct VectorTarget {
     let vector: Vector
     /// The name under which rows have their distance.
     var distanceName: [UInt8]?
+    /// EF_RUNTIME, if the query has one.
+    var searchWidth: Int?
+
+    /// By how many bounds of its standard error an estimate of `SignCodes` must miss. The default width gives 1.4.
+    var margin: Float {
+        Float(1.4 + 0.2 * a2_binary_logarithm(Double(searchWidth ?? format.graph?.searchWidth ?? 10) / 10))
+    }
 }
 
 /// The arguments of a command that change how its query is read.
@@ -60,4 +69,6 @@ struct QueryOptions {
     var language: String?
     var proximity = Proximity()
     var fieldNames: [[UInt8]]?
+    /// FILTER and GEOFILTER of FT.SEARCH: a field, and the words of a range.
+    var ranges: [(field: [UInt8], words: [[UInt8]])] = []
 }

@@ -37,8 +37,15 @@ struct QueryBuilder {
         isInField = schema.fields.map { $0.textWeight != nil && options.fieldNames?.contains($0.name) != false }
     }
 
-    mutating func finish(_ root: QueryNode?) -> Query {
-        query.root = root ?? .nothing
+    mutating func finish(_ root: QueryNode?) throws(SearchError) -> Query {
+        var nodes = [root ?? .nothing]
+        for (name, words) in options.ranges {
+            guard let node = try range(FieldReference(name: name, offset: 0), words) else {
+                throw SearchError("Bad range for `\(name.shown)`")
+            }
+            nodes.append(node)
+        }
+        query.root = nodes.count > 1 ? .allOf(nodes, Proximity()) : nodes[0]
         return query
     }
 
@@ -264,7 +271,7 @@ struct QueryBuilder {
         for (name, value) in options { try apply(option: name, value, toVector: vector) }
     }
 
-    /// The options that trade accuracy for time are only checked, because the scan is exact.
+    /// The options that steer the walk of a graph are only checked, apart from EF_RUNTIME.
     private mutating func apply(option: [UInt8], _ value: [UInt8], toVector vector: Int) throws(SearchError) {
         let isNearest = query.nearest?.vector == vector
         let hasGraph = query.vectors[vector].format.graph != nil
@@ -277,7 +284,10 @@ struct QueryBuilder {
             }
             query.vectors[vector].distanceName = name
             return
-        case "EF_RUNTIME" where hasGraph && isNearest, "BATCH_SIZE" where isNearest: isValid = (value.integer ?? 0) > 0
+        case "EF_RUNTIME" where hasGraph && isNearest:
+            isValid = (value.integer ?? 0) > 0
+            query.vectors[vector].searchWidth = value.integer
+        case "BATCH_SIZE" where isNearest: isValid = (value.integer ?? 0) > 0
         case "EPSILON" where hasGraph && !isNearest: isValid = (value.number ?? 0) > 0
         case "HYBRID_POLICY" where isNearest: isValid = ["BATCHES", "ADHOC_BF"].contains(value.keyword)
         default: throw SearchError("Error parsing vector similarity parameters: Invalid option")

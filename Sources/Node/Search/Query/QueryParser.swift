@@ -20,7 +20,7 @@ struct QueryParser {
         let root = parser.lexer.token == .end ? nil : try parser.expression()
         if parser.lexer.token == .arrow { try parser.nearestClause() }
         guard parser.lexer.token == .end else { throw parser.lexer.syntaxError }
-        return parser.builder.finish(root)
+        return try parser.builder.finish(root)
     }
 
     private mutating func expression() throws(SearchError) -> QueryNode? {

@@ -4,6 +4,8 @@ import A2CIntrinsics
 enum Scorer: String {
     case bm25 = "BM25STD"
     case tfidf = "TFIDF"
+    /// The form that Redis had before BM25STD, in which the length of a document does not count.
+    case legacyBM25 = "BM25"
 }
 
 /// The counts behind the scores, summed over the parts before any document is scored.
@@ -39,11 +41,15 @@ struct TermStatistics {
         return switch scorer {
         case .bm25: a2_logarithm(1 + (all - having + 0.5) / (having + 0.5))
         case .tfidf: a2_binary_logarithm(1 + all / having)
+        case .legacyBM25: a2_binary_logarithm(1 + all / having).rounded(.down)
         }
     }
 
     fileprivate func prominence(frequency: Double, in document: Int, of text: TextIndex, _ scorer: Scorer) -> Double {
-        guard scorer == .bm25 else { return frequency / Double(text.topFrequencies[document]) }
+        if scorer == .tfidf { return frequency / Double(text.topFrequencies[document]) }
+        if scorer == .legacyBM25 {
+            return frequency / (frequency + Self.saturation * (1 + totalLength / Double(max(documentCount, 1))) / 2)
+        }
         let relativeLength = totalLength > 0 ? Double(text.lengths[document]) * Double(documentCount) / totalLength : 1
         let damping = Self.saturation * (1 - Self.lengthInfluence + Self.lengthInfluence * relativeLength)
         return frequency * (Self.saturation + 1) / (frequency + damping)
@@ -84,12 +90,15 @@ final class Scores {
             frequencies = sums
         }
         matches.forEach { sums[$0] = 0 }
-        let weight = matcher.part.schema.score
+        let hasOwnScores = matcher.part.schema.scoreField != nil
+        let weight = hasOwnScores ? 1 : matcher.part.schema.score
         // The matches are those of the root, so it need not be evaluated again.
-        guard case .allOf(let nodes, _) = matcher.query.root else {
-            return add(matcher.query.root, for: matches, weight: weight, matcher)
+        if case .allOf(let nodes, _) = matcher.query.root {
+            for node in nodes { add(node, for: matches, weight: weight, matcher) }
+        } else {
+            add(matcher.query.root, for: matches, weight: weight, matcher)
         }
-        for node in nodes { add(node, for: matches, weight: weight, matcher) }
+        if hasOwnScores { matches.forEach { sums[$0] *= matcher.part.score(of: $0) } }
     }
 
     /// Extreme weights must not make a score that cannot be ordered.

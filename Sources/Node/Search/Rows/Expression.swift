@@ -39,12 +39,6 @@ indirect enum Expression {
         }
     }
 
-    enum Function: String {
-        case abs, ceil, floor, sqrt, log, log2, exp, lower, upper, strlen, startswith
-
-        var argumentCount: Int { self == .startswith ? 2 : 1 }
-    }
-
     func value(in row: Row) throws(SearchError) -> Value {
         switch self {
         case .constant(let value): return value
@@ -61,6 +55,8 @@ indirect enum Expression {
             let first = try left.value(in: row)
             if operation == .or && first.isTrue || operation == .and && !first.isTrue { return Value(first.isTrue) }
             return try operation.result(first, right.value(in: row))
+        case .call(.case, let arguments):
+            return try arguments[arguments[0].value(in: row).isTrue ? 1 : 2].value(in: row)
         case .call(let function, let arguments):
             return try function.result(arguments.map { (argument) throws(SearchError) in try argument.value(in: row) })
         }
@@ -68,7 +64,7 @@ indirect enum Expression {
 }
 
 extension Value {
-    fileprivate init(_ isTrue: Bool) { self = .number(isTrue ? 1 : 0) }
+    init(_ isTrue: Bool) { self = .number(isTrue ? 1 : 0) }
 
     var isTrue: Bool {
         switch self {
@@ -114,26 +110,6 @@ extension Expression.Operator {
         case .divided: try compute(/)
         case .remainder: try compute { $0.truncatingRemainder(dividingBy: $1) }
         case .power: try compute(a2_power)
-        }
-    }
-}
-
-extension Expression.Function {
-    fileprivate func result(_ arguments: [Value]) -> Value {
-        let number = arguments[0].number ?? .nan
-        let text = arguments[0].text
-        return switch self {
-        case .abs: .number(number.magnitude)
-        case .ceil: .number(number.rounded(.up))
-        case .floor: .number(number.rounded(.down))
-        case .sqrt: .number(number.squareRoot())
-        case .log: .number(a2_logarithm(number))
-        case .log2: .number(a2_binary_logarithm(number))
-        case .exp: .number(a2_exponential(number))
-        case .lower: text.map { .text($0.lowercased) } ?? .null
-        case .upper: text.map { .text($0.changingCase(toUpper: true)) } ?? .null
-        case .strlen: text.map { .number(Double($0.count)) } ?? .null
-        case .startswith: Value(arguments[1].text.flatMap { text?.starts(with: $0) } ?? false)
         }
     }
 }

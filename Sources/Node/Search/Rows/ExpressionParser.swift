@@ -89,12 +89,12 @@ struct ExpressionParser {
     }
 
     private mutating func call(of name: String, _ layout: inout RowLayout) throws(SearchError) -> Expression {
-        let function = Expression.Function(rawValue: name)
+        let function = Function(rawValue: name)
         guard function != nil || name == "exists" else { throw .declined("the function \(name)") }
         var arguments: [Expression] = []
         repeat { arguments.append(try expression(above: 0, &layout)) } while skip(",")
         guard skip(")") else { throw syntaxError }
-        if let function, arguments.count == function.argumentCount { return .call(function, arguments) }
+        if let function, function.argumentCounts ~= arguments.count { return .call(function, arguments) }
         guard function == nil, arguments.count == 1, case .property(let slot, _) = arguments[0] else {
             throw SearchError("Invalid arguments for function '\(name)'")
         }

@@ -9,24 +9,56 @@ struct Reducer {
         case minimum = "MIN"
         case maximum = "MAX"
         case distinctCount = "COUNT_DISTINCT"
+        /// a2 counts exactly.
+        case roughDistinctCount = "COUNT_DISTINCTISH"
         case distinctList = "TOLIST"
+        case deviation = "STDDEV"
+        case quantile = "QUANTILE"
+        case first = "FIRST_VALUE"
+        case sample = "RANDOM_SAMPLE"
     }
 
     let function: Function
     /// Nil for COUNT.
     let input: Int?
-    let output: Int
+    var output = 0
+    /// The fraction of QUANTILE, or the size of RANDOM_SAMPLE.
+    private(set) var parameter = 0.0
+    /// BY of FIRST_VALUE.
+    private(set) var order: SortKey?
+
+    private static var sampleSizeMax: Double { 1000 }
+
+    init(_ name: [UInt8], _ arguments: [[UInt8]], _ layout: inout RowLayout) throws(SearchError) {
+        guard let known = Function(rawValue: name.keyword) else { throw .declined("the reducer \(name.shown)") }
+        function = known
+        var reader = WordReader(arguments)
+        input = known == .count ? nil : try layout.slot(of: reader.word(for: known.rawValue))
+        if known == .quantile || known == .sample {
+            parameter = try reader.number(for: known.rawValue)
+            guard 0...(known == .sample ? Self.sampleSizeMax : 1) ~= parameter else {
+                throw .badArgument(known.rawValue, "Value is outside acceptable bounds")
+            }
+        } else if known == .first, reader.skip("BY") {
+            let slot = try layout.slot(of: reader.word(for: "BY"))
+            order = SortKey(slot: slot, isDescending: !reader.skip("ASC") && reader.skip("DESC"))
+        }
+        guard reader.isAtEnd else { throw .badArgument(known.rawValue, "wrong number of arguments") }
+    }
 }
 
 final class Grouper {
     private struct Total {
         var count = 0
         var number = 0.0
+        /// For STDDEV, `number` is the mean, and this the sum of the squared distances from it.
+        var squares = 0.0
+        var numbers: [Double] = []
         var seen: Set<[UInt8]> = []
         var list: [Value] = []
     }
 
-    private let keySlots: [Int]
+    let keySlots: [Int]
     private let reducers: [Reducer]
     /// No order depends on the seed, so the process' own will do.
     private let groupKeys = TermTable(seed: UInt64(truncatingIfNeeded: Hasher().finalize()))
@@ -35,6 +67,8 @@ final class Grouper {
     /// One for each reducer of each group.
     private var totals: [Total] = []
     private var scratch = ByteBuffer()
+    /// A fixed seed makes a simulation replay.
+    private var random = SeededRandom(seed: 1)
     private(set) var footprintBytes = 0
 
     init(keySlots: [Int], reducers: [Reducer]) {
@@ -48,7 +82,7 @@ final class Grouper {
         let group = groupKeys.insert(scratch.view)
         if group == rows.addedCount { addGroup(scratch.array, of: row) }
         for (index, reducer) in reducers.enumerated() {
-            add(reducer.input.flatMap { row.values[$0] }, to: &totals[group * reducers.count + index], reducer.function)
+            add(row, to: &totals[group * reducers.count + index], reducer)
         }
     }
 
@@ -60,7 +94,9 @@ final class Grouper {
         footprintBytes += group.footprintBytes + reducers.count * MemoryLayout<Total>.stride
     }
 
-    private func add(_ value: Value?, to total: inout Total, _ function: Reducer.Function) {
+    private func add(_ row: Row, to total: inout Total, _ reducer: Reducer) {
+        let value = reducer.input.flatMap { row.values[$0] }
+        let function = reducer.function
         switch function {
         case .count: total.count += 1
         case .sum, .average, .minimum, .maximum:
@@ -72,7 +108,32 @@ final class Grouper {
                 default: total.number + number
                 }
             total.count += 1
-        case .distinctCount, .distinctList:
+        case .deviation:
+            guard let number = value?.number else { return }
+            total.count += 1
+            let distance = number - total.number
+            total.number += distance / Double(total.count)
+            total.squares += distance * (number - total.number)
+        case .quantile:
+            guard let number = value?.number, !number.isNaN else { return }
+            total.numbers.append(number)
+            footprintBytes += 16
+        case .first:
+            let rank = reducer.order.flatMap { row.values[$0.slot] } ?? .null
+            guard total.list.isEmpty || (reducer.order?.compare(rank, total.list[1]) ?? 0) < 0 else { return }
+            footprintBytes -= total.list.reduce(0) { $0 + $1.footprintBytes }
+            total.list = [value ?? .null, rank]
+            footprintBytes += total.list.reduce(0) { $0 + $1.footprintBytes }
+        case .sample:
+            guard let value else { return }
+            total.count += 1
+            if total.list.count < Int(reducer.parameter) {
+                total.list.append(value)
+                footprintBytes += value.footprintBytes
+            } else if case let place = random.below(total.count), place < total.list.count {
+                footprintBytes += value.footprintBytes - exchange(&total.list[place], with: value).footprintBytes
+            }
+        case .distinctCount, .roughDistinctCount, .distinctList:
             guard let value else { return }
             scratch.removeAll()
             scratch.append(value)
@@ -93,10 +154,32 @@ final class Grouper {
                 case .count: .number(Double(total.count))
                 case .sum, .minimum, .maximum: .number(total.number)
                 case .average: .number(total.number / Double(max(total.count, 1)))
-                case .distinctCount: .number(Double(total.seen.count))
-                case .distinctList: .list(total.list)
+                case .deviation: .number((total.squares / Double(max(total.count - 1, 1))).squareRoot())
+                case .quantile: .number(Self.quantile(reducer.parameter, of: total.numbers))
+                case .first: total.list.first ?? .null
+                case .distinctCount, .roughDistinctCount: .number(Double(total.seen.count))
+                case .distinctList, .sample: .list(total.list)
                 }
         }
         return row
+    }
+
+    /// By the nearest rank. It selects, because sorting a large group would stall other clients.
+    private static func quantile(_ fraction: Double, of numbers: consuming [Double]) -> Double {
+        var numbers = numbers
+        let rank = max(Int((fraction * Double(numbers.count)).rounded(.up)) - 1, 0)
+        var random = SeededRandom(seed: UInt64(truncatingIfNeeded: Hasher().finalize()))
+        var range = numbers.indices
+        while !range.isEmpty {
+            let pivot = numbers[range.lowerBound + random.below(range.count)]
+            let equal = numbers[range].partition { $0 >= pivot }
+            if rank < equal {
+                range = range.lowerBound..<equal
+                continue
+            }
+            range = numbers[equal..<range.upperBound].partition { $0 > pivot }..<range.upperBound
+            if rank < range.lowerBound { return pivot }
+        }
+        return .nan
     }
 }

@@ -58,7 +58,7 @@ struct Pipeline {
             case .page(let page): if !page.contains(counts[index] - 1) { return }
             case .group(let grouper):
                 let before = grouper.footprintBytes
-                grouper.add(row)
+                try Self.add(row, expanding: grouper.keySlots[...], to: grouper)
                 return try hold(bytes: grouper.footprintBytes - before)
             case .sort(let sorter):
                 let before = sorter.footprintBytes
@@ -68,6 +68,23 @@ struct Pipeline {
         }
         result.append(row)
         try hold(bytes: row.footprintBytes)
+    }
+
+    /// A row that is grouped by lists joins a group for each combination of their elements.
+    private static func add(_ row: Row, expanding slots: ArraySlice<Int>, to grouper: Grouper, copies: Int = 1)
+        throws(SearchError)
+    {
+        for (place, slot) in zip(slots.indices, slots) {
+            guard case .list(let elements) = row.values[slot] else { continue }
+            guard copies * elements.count <= 4096, place < 16 else { throw .tooLarge }
+            var row = row
+            for element in elements {
+                row.values[slot] = element
+                try add(row, expanding: slots[(place + 1)...], to: grouper, copies: copies * elements.count)
+            }
+            return
+        }
+        grouper.add(row)
     }
 
     private mutating func hold(bytes: Int) throws(SearchError) {

@@ -15,6 +15,14 @@ public struct Schema: Sendable {
     /// Nil for the default list.
     public internal(set) var customStopWords: [[UInt8]]?
     public internal(set) var fields: [Field] = []
+    /// An expression that a key has to satisfy.
+    public internal(set) var filter: [UInt8]?
+    /// The fields or paths at which a document has a language, a score and a payload of its own.
+    public internal(set) var languageField: [UInt8]?
+    public internal(set) var scoreField: [UInt8]?
+    public internal(set) var payloadField: [UInt8]?
+    /// The positions of SKIPINITIALSCAN among the words of the definition.
+    public internal(set) var initialScanOptions: [Int] = []
     var stopWords = StopWords.standard
 
     static var fieldCountMax: Int { 1024 }
@@ -107,10 +115,11 @@ public struct VectorFormat: Sendable {
         case cosine = "COSINE"
     }
 
-    /// The options of HNSW that FT.INFO repeats. No graph is built: every query is an exact scan.
+    /// The options of HNSW that FT.INFO repeats. No graph is built: queries scan `SignCodes`.
     public struct Graph: Sendable {
         public internal(set) var edgeCount = 16
         public internal(set) var constructionWidth = 200
+        public internal(set) var searchWidth = 10
     }
 
     public let element: Element
@@ -121,6 +130,7 @@ public struct VectorFormat: Sendable {
 
     static var dimensionsMax: Int { 32768 }
 
+    var hasSignCodes: Bool { graph != nil && element != .float64 && dimensions >= SignCodes.dimensionsMin }
     var blobBytes: Int { dimensions * element.bytes }
 
     /// Nil unless the blob has the length of one vector.

@@ -2,10 +2,7 @@
 import A2Base
 
 extension Schema {
-    private static let declinedOptions: Set<String> = [
-        "FILTER", "LANGUAGE_FIELD", "SCORE_FIELD", "PAYLOAD_FIELD", "TEMPORARY", "NOOFFSETS", "NOFIELDS", "NOFREQS",
-        "SKIPINITIALSCAN", "INDEXALL",
-    ]
+    private static let declinedOptions: Set<String> = ["TEMPORARY", "NOFIELDS", "NOFREQS", "INDEXALL"]
 
     /// `words` follow the name of the index.
     public init(words: [[UInt8]]) throws(SearchError) {
@@ -25,6 +22,7 @@ extension Schema {
             }
             fields.append(new)
         }
+        _ = try DocumentRules(self)
     }
 
     private mutating func read(option: [UInt8], _ reader: inout WordReader) throws(SearchError) {
@@ -47,8 +45,13 @@ extension Schema {
             let list = try reader.list(for: "STOPWORDS").map(\.lowercased)
             customStopWords = list
             stopWords = StopWords(list)
+        case "FILTER": filter = try reader.word(for: "FILTER")
+        case "LANGUAGE_FIELD": languageField = try reader.word(for: "LANGUAGE_FIELD")
+        case "SCORE_FIELD": scoreField = try reader.word(for: "SCORE_FIELD")
+        case "PAYLOAD_FIELD": payloadField = try reader.word(for: "PAYLOAD_FIELD")
+        case "SKIPINITIALSCAN": initialScanOptions.append(reader.position - 1)
         // Every index allows many text fields, and none keeps the offsets for highlighting.
-        case "MAXTEXTFIELDS", "NOHL": break
+        case "MAXTEXTFIELDS", "NOHL", "NOOFFSETS": break
         case let keyword where Self.declinedOptions.contains(keyword): throw .declined("\(keyword) in FT.CREATE")
         default: throw SearchError("Unknown argument `\(option.shown)`")
         }
@@ -138,8 +141,9 @@ extension VectorFormat {
                 }
             case "M" where graph != nil: graph?.edgeCount = try options.integer(for: label)
             case "EF_CONSTRUCTION" where graph != nil: graph?.constructionWidth = try options.integer(for: label)
-            // An exact scan meets every wish for accuracy, and a column grows as it needs to.
-            case "EF_RUNTIME" where graph != nil, "EPSILON" where graph != nil, "INITIAL_CAP", "BLOCK_SIZE":
+            case "EF_RUNTIME" where graph != nil: graph?.searchWidth = max(try options.integer(for: label), 1)
+            // A scan needs no bound for its walk, and a column grows as it needs to.
+            case "EPSILON" where graph != nil, "INITIAL_CAP", "BLOCK_SIZE":
                 _ = try options.number(for: label)
             default: throw SearchError("Bad arguments for algorithm \(algorithm): \(option)")
             }

@@ -40,6 +40,17 @@ enum TermPattern {
         self = .fuzzy(word.withView(Self.characters), distance: distance)
     }
 
+    /// The bytes with which every match of a glob begins.
+    var literalPrefix: [UInt8] {
+        guard case .glob(let elements) = self else { return [] }
+        var prefix: [UInt8] = []
+        for element in elements {
+            guard case .byte(let byte) = element else { break }
+            prefix.append(byte)
+        }
+        return prefix
+    }
+
     /// For the patterns that need a scan of all terms.
     func matches(_ term: ByteView) -> Bool {
         switch self {

@@ -118,7 +118,8 @@ extension EventLoop {
             for key in batch.uncachedKeys {
                 node.clientEvents.post(.invalidate(client, key: key, prefix: prefix, isStrong: true), to: index)
             }
-            resume(connection)
+            guard let (walk, command) = batch.remainingWalk else { return resume(connection) }
+            scheduler.suspend(connection, for: .walk(walk, command))
         case .invalidated(let keys): caches.invalidate(keys, for: client)
         }
     }

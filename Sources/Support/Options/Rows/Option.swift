@@ -22,7 +22,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case backupTo, backupEverySeconds, backupKeepSeconds, backupLogSeconds, backupPublicKey
     case replicaof, masteruser, masterauth, tlsReplication, tlsCluster, tlsReplicationCACertFile
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
-    case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
+    case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold, searchDefaultDialect, searchTimeout
     case quotaWait, quotaIsolation, strong, conflictsIgnore, strongCommit, strongTimeout, strongElectionTimeout
     case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
     case streamNodeMaxEntries, streamRead, streamOrderedWait, streamIDMPDuration, streamIDMPMaxSize
@@ -61,6 +61,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "replicaof", "masteruser", "masterauth", "tls-replication", "tls-cluster", "tls-replication-ca-cert-file",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
+        "search-default-dialect", "search-timeout",
         "quota-wait", "quota-isolation", "strong", "conflicts-ignore", "strong-commit", "strong-timeout",
         "strong-election-timeout",
         "pop-turn-ms", "notify-keyspace-events", "notify-keyspace-events-from-peers", "tracking-table-max-keys",

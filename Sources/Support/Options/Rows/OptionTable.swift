@@ -444,6 +444,13 @@ public enum OptionTable {
             alias: "lua-time-limit", changeable: true,
             summary: "Milliseconds that a script may run before PING and commands that need its keys fail with BUSY."),
         OptionRow(
+            .searchDefaultDialect, section: "server", kind: .integer(1...2), defaultText: "1", changeable: true,
+            summary: "The dialect of search queries that name none."),
+        OptionRow(
+            .searchTimeout, section: "server", kind: .integer(0...natural.upperBound), defaultText: "0",
+            changeable: true, summary: "Milliseconds after which a search query without TIMEOUT fails. 0 sets no limit."
+        ),
+        OptionRow(
             .quotaWait, section: "server", kind: .integer(0...3_600_000), defaultText: "300", changeable: true,
             summary:
                 "Milliseconds that a quota request may wait for a transfer of tokens from a peer. With 0 it never waits."

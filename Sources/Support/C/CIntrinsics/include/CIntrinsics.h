@@ -88,6 +88,34 @@ uint32_t a2_crc32c_portable(uint32_t crc, const void *_Nonnull bytes, size_t cou
 // CRC16-CCITT (XMODEM) of `count` bytes.
 uint16_t a2_crc16(const void *_Nonnull bytes, size_t count);
 
+// The first occurrence of `needle`, in linear time.
+const void *_Nullable a2_memory_search(
+    const void *_Nonnull haystack, size_t count, const void *_Nonnull needle, size_t needle_count);
+
+// Sums over the components of `vector - centre`.
+typedef struct {
+    float squares, magnitudes, largest_magnitude, product_with_centre;
+} a2_residual;
+
+a2_residual a2_residual_of(const float *_Nonnull vector, const float *_Nonnull centre, size_t dimensions);
+
+// Rounds each component of `(vector - centre) / step` down to a number of `plane_count` bits, offset by half their
+// range. For every 64 dimensions it writes one word for each of these bits, the lowest first.
+void a2_bit_planes(
+    const float *_Nonnull vector, const float *_Nonnull centre, size_t dimensions, float step, int plane_count,
+    uint64_t *_Nonnull planes);
+
+// A line over the distance of a code: the sum of its Hamming distances to four planes, weighted 1, 2, 4 and 8.
+typedef struct {
+    float intercept, slope, limit;
+} a2_code_bound;
+
+// Lists the codes for which `offset + scale * (intercept + slope * distance)` is not above the limit, and returns their
+// number. A code has `words` words, and two factors: its scale and its offset.
+size_t a2_near_codes(
+    const uint64_t *_Nonnull codes, const float *_Nonnull factors, size_t count, size_t words,
+    const uint64_t *_Nonnull planes, a2_code_bound bound, uint32_t *_Nonnull found);
+
 // The simulated process that the calling thread is running, if any.
 void *_Nullable *_Nonnull a2_simulation_hooks(void);
 

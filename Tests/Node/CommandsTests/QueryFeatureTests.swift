@@ -1,0 +1,130 @@
+/// The options of an index, the functions and reducers of aggregations, and the scan of sign codes.
+import A2Base
+import A2Keyspace
+import Testing
+
+@Suite struct QueryFeatureTests {
+    private let harness = NodeHarness(databaseCount: Limits.storedDatabases)
+
+    /// The words of a reply, without its lengths.
+    private func words(_ request: [String]) -> String {
+        harness(request).split(separator: " ").filter { !$0.hasPrefix("$") && !$0.hasPrefix("*") }.joined(
+            separator: " ")
+    }
+
+    @Test("FILTER follows the writes of a key, and compares numeric fields as numbers") func filter() {
+        let filter = "@a>@b && startswith(@__key,'d')"
+        #expect(harness("FT.CREATE", "i", "FILTER", filter, "SCHEMA", "a", "NUMERIC", "b", "NUMERIC") == "+OK")
+        for line in ["d1 a 10 b 9", "d2 a 1 b 2", "d3 a 1", "e a 2 b 1"] { _ = harness.line("HSET " + line) }
+        #expect(harness.hits("*") == ":1 d1")
+        _ = harness.line("HSET d1 a 0")
+        _ = harness.line("HSET d3 b 0")
+        #expect(harness.hits("*") == ":1 d3")
+        #expect(harness.line("FT.CREATE j FILTER @a> SCHEMA a TAG").hasPrefix("-Syntax error"))
+    }
+
+    @Test("SKIPINITIALSCAN leaves out a key until it is written again, also after FT.ALTER") func initialScan() {
+        for key in ["old", "renewed"] { _ = harness.line("HSET \(key) t word") }
+        harness.nowMilliseconds += 1
+        #expect(harness.line("FT.CREATE i SKIPINITIALSCAN SCHEMA t TEXT") == "+OK")
+        _ = harness.line("HSET renewed other 1")
+        harness.nowMilliseconds += 1
+        #expect(harness.line("FT.ALTER i SCHEMA ADD g TAG") == "+OK")
+        #expect(harness.hits("word") == ":1 renewed")
+    }
+
+    @Test("A document has its own language, score and payload") func traits() {
+        _ = harness.line("FT.CREATE i LANGUAGE_FIELD l SCORE_FIELD s PAYLOAD_FIELD p SCHEMA t TEXT")
+        _ = harness.line("HSET de t Kinder l german s 0.5 p note")
+        _ = harness.line("HSET en t Kinder")
+        #expect(harness.hits("Kind", "LANGUAGE", "german") == ":1 de")
+        #expect(harness.hits("*ind") == ":0")
+        #expect(
+            words(
+                "FT.SEARCH i * WITHSCORES WITHPAYLOADS LIMIT 1 1 RETURN 1 __key".split(separator: " ").map(String.init))
+                == ":2 de 0.5 note __key de")
+    }
+
+    @Test("FT.TAGVALS, FT.EXPLAIN, FT.CONFIG and the ranges of FT.SEARCH") func commands() {
+        _ = harness.line("FT.CREATE i SCHEMA g TAG n NUMERIC t TEXT")
+        for line in ["d1 g A,b n 1", "d2 g b n 2", "d3 g gone n 3"] { _ = harness.line("HSET " + line) }
+        #expect(harness.hits("*", "FILTER", "n", "(1", "2") == ":1 d2")
+        _ = harness.line("DEL d3")
+        #expect(words(["FT.TAGVALS", "i", "g"]).split(separator: " ").sorted() == ["a", "b"])
+        #expect(harness.line("FT.TAGVALS i n") == "-Not a tag field")
+        #expect(
+            harness.text("FT.EXPLAIN", "i", "@n:[1 2] -word") == """
+                INTERSECT {
+                  NUMERIC {1.000000 <= @n <= 2.000000}
+                  NOT{
+                    word
+                  }
+                }
+
+                """)
+        #expect(harness.hits("@x:a") == ":0")
+        #expect(harness.line("FT.CONFIG SET DEFAULT_DIALECT 2") == "+OK")
+        #expect(harness.line("FT.SEARCH i @x:a").hasPrefix("-Unknown field"))
+        #expect(harness.hits("@x:a", "DIALECT", "1") == ":0")
+        #expect(harness.line("FT.CONFIG GET DEFAULT_*") == "*1|*2|$15|DEFAULT_DIALECT|$1|2")
+        #expect(harness.line("FT.CONFIG HELP").contains("GET"))
+        #expect(harness.line("FT.CONFIG SET MINPREFIX 2").contains("MINPREFIX"))
+    }
+
+    @Test(
+        "Functions of APPLY",
+        arguments: [
+            ("substr('abcdef',1,-1)", "bcdef"), ("substr('abcdef',-2,1)", "e"), ("substr('abc',1e300,-1e300)", ""),
+            ("format('%s-%s%%',1,'b')", "1-b%"), ("contains('aXaXa','aX')", "2"), ("split('a, b,,c')", "a b c"),
+            ("case(1>2,@missing,'no')", "no"), ("to_number('1.5')*2", "3"),
+            ("timefmt(951782400)", "2000-02-29T00:00:00Z"),
+            ("parsetime('2024-12-31 23:59','%F %R')", "1735689540"), ("month(1735689540)", "1733011200"),
+            ("dayofweek(0)", "4"), ("dayofyear(1735689540)", "365"), ("monthofyear(-1)", "11"), ("year(1e300)", ""),
+            ("hour(7199)", "3600"), ("geodistance('0,0',0,1)", "111226.3"),
+        ])
+    func functions(expression: String, expected: String) {
+        _ = harness.line("FT.CREATE i SCHEMA missing NUMERIC")
+        _ = harness.line("HSET d other 1")
+        let reply = words(["FT.AGGREGATE", "i", "*", "APPLY", expression, "AS", "r"])
+        #expect(reply == (":1 r " + expected).split(separator: " ").joined(separator: " "))
+    }
+
+    @Test(
+        "Reducers",
+        arguments: [
+            ("STDDEV 1 @n", "3.60555127546"), ("QUANTILE 2 @n 0.5", "8"), ("QUANTILE 2 @n 0", "3"),
+            ("QUANTILE 2 @n 1", "10"), ("FIRST_VALUE 4 @g BY @n DESC", "x,y"), ("FIRST_VALUE 3 @n BY @n", "3"),
+            ("COUNT_DISTINCTISH 1 @g", "2"), ("RANDOM_SAMPLE 2 @one 2", "1 1"),
+        ])
+    func reducers(reducer: String, expected: String) {
+        _ = harness.line("FT.CREATE i SCHEMA n NUMERIC g TAG one NUMERIC")
+        for line in ["a n 10 g x,y", "b n 3 g y", "c n 8 g y"] { _ = harness.line("HSET \(line) one 1") }
+        let request = "FT.AGGREGATE i * GROUPBY 0 REDUCE \(reducer) AS r".split(separator: " ").map(String.init)
+        #expect(words(request) == ":1 r " + expected)
+        let grouping = "FT.AGGREGATE i * APPLY split(@g) AS t GROUPBY 1 @t REDUCE COUNT 0 AS c SORTBY 1 @t"
+        #expect(words(grouping.split(separator: " ").map(String.init)) == ":2 t x c 1 t y c 3")
+    }
+
+    @Test(
+        "HNSW finds the neighbours that FLAT finds, among vectors that are not centred",
+        arguments: ["COSINE", "L2", "IP"])
+    func signCodes(metric: String) {
+        var random = SeededRandom(seed: 1)
+        func point() -> [Float] { (0..<130).map { _ in Float(random.below(2000)) / 1000 - 1 } }
+        let topics = (0..<20).map { _ in point() }
+        func blob() -> [UInt8] {
+            zip(topics[random.below(20)], point()).map { 2 + $0 + $1 / 2 }.withUnsafeBytes { Array($0) }
+        }
+        func bytes(_ line: String) -> [[UInt8]] { line.split(separator: " ").map { Array($0.utf8) } }
+        for (name, algorithm) in [("exact", "FLAT"), ("coded", "HNSW")] {
+            _ = harness.line(
+                "FT.CREATE \(name) SCHEMA v VECTOR \(algorithm) 6 TYPE FLOAT32 DIM 130 DISTANCE_METRIC \(metric)")
+        }
+        for number in 0..<500 { _ = harness.run(bytes("HSET {\(number % 8)}\(number % 450) v") + [blob()]) }
+        for _ in 0..<10 {
+            let rest = [Array("*=>[KNN 5 @v $q]".utf8)] + bytes("NOCONTENT DIALECT 2 PARAMS 2 q") + [blob()]
+            let exact = harness.run(bytes("FT.SEARCH exact") + rest)
+            #expect(exact.starts(with: "*6".utf8) && harness.run(bytes("FT.SEARCH coded") + rest) == exact)
+        }
+    }
+}
