@@ -7,8 +7,7 @@ extension EndToEnd {
             "A node with a tier keeps every key",
             arguments: [
                 "restart_and_join", "strong_keys", "migration", "stalled_reads", "documents", "absent_member",
-                "flipped_bit",
-                "full_tier",
+                "flipped_bit", "full_tier", "sequential_reads", "start_without_the_tier",
             ])
         func steps(name: String) throws { try runSteps(name, of: "tier.py") }
 

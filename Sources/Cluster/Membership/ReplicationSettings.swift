@@ -100,12 +100,6 @@ public struct ReplicationBounds: Equatable, Sendable {
     public var flushedBytesPerTurnMax = workLimit(8 << 20, small: 512)
 
     public init() {}
-
-    /// Frames waiting for a gap to be filled, in all partitions together. They do not count towards maxmemory.
-    public func heldFrameBytesMax(memoryLimitBytes: Int) -> Int {
-        let unlimited = 128 << 20
-        return memoryLimitBytes == 0 ? unlimited : min(max(memoryLimitBytes / 32, 2 << 20), unlimited)
-    }
 }
 
 public struct DetectorTiming: Equatable, Sendable {

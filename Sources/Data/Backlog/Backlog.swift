@@ -119,10 +119,10 @@ public final class Backlog: @unchecked Sendable {
     }
 
     /// Appends a log-only entry whose body is stored outside the ring.
-    public func append(_ header: ByteView, beside body: consuming ByteBuffer, _ kind: Kind) {
+    public func append(_ header: ByteView, beside body: LargeBody, _ kind: Kind) {
         guard let log else { preconditionFailure("bytes beside a backlog without a log") }
         let position = reserve(header.count)
-        log.put(LargeBody(body), at: position)
+        log.put(body, at: position)
         write(header, at: position + UInt64(Self.wordBytes))
         publish(position, header.count, kind)
     }

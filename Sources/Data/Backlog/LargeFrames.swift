@@ -7,10 +7,23 @@ import A2Base
 /// Immutable bytes that are too large for the ring.
 public final class LargeBody: @unchecked Sendable, Equatable {
     private let buffer: ByteBuffer
+    public let view: ByteView
+    private let release: (@Sendable (ByteView) -> Void)?
 
-    public init(_ buffer: consuming ByteBuffer) { self.buffer = buffer }
+    public init(_ buffer: consuming ByteBuffer) {
+        view = buffer.view
+        self.buffer = buffer
+        release = nil
+    }
 
-    public var view: ByteView { buffer.view }
+    /// For bytes that something else owns, such as the mapping of a file.
+    public init(_ view: ByteView, release: @escaping @Sendable (ByteView) -> Void) {
+        buffer = ByteBuffer(capacity: 0)
+        self.view = view
+        self.release = release
+    }
+
+    deinit { release?(view) }
 
     public static func == (left: LargeBody, right: LargeBody) -> Bool { left === right }
 }

@@ -92,13 +92,17 @@ struct PinnedRecords {
     /// The record has moved while it was read.
     mutating func requeue(_ id: ColdID) { queue.append(id) }
 
-    /// Nil if there is none. The reader then waits for its wake-up.
-    mutating func takeBatch(orRest reader: WakeUp) -> [ColdID]? {
+    /// Nil if there is none. The reader then waits for its wake-up. A batch is longer if one read has all its records.
+    mutating func takeBatch(orRest reader: WakeUp, _ table: RecordTable) -> [ColdID]? {
         guard queueHead < queue.count else {
             idleReaders.append(reader)
             return nil
         }
-        let ids = Array(queue[queueHead...].prefix(batchCountMax))
+        var ids = Array(queue[queueHead...].prefix(batchCountMax))
+        for next in queue[(queueHead + ids.count)...].prefix(batchCountMax == 1 ? 63 : 0) {
+            guard let last = table[ids[ids.count - 1]], table[next]?.isClose(after: last) == true else { break }
+            ids.append(next)
+        }
         queueHead += ids.count
         if queueHead * 2 >= queue.count {
             queue.removeFirst(queueHead)

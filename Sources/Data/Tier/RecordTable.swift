@@ -11,6 +11,9 @@ struct RecordPlace: Equatable {
     static var headerBytes: Int { 16 }
 
     var bytes: Int { Self.headerBytes + payloadBytes }
+
+    /// Whether reading the bytes between the two costs less than another read.
+    func isClose(after other: RecordPlace) -> Bool { 0...16 << 10 ~= offset - other.offset - other.bytes }
 }
 
 struct RecordTable {

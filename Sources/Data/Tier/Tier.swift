@@ -81,6 +81,7 @@ public final class Tier: Sendable {
             if let completion { self.pin(ids[...], completion) } else { self.pinAndWait(ids) }
         }
         operations.unpin = { ids in self.state.withLock { for id in ids { $0.pinned.unpin(id) } } }
+        operations.offsets = { ids in self.state.withLock { state in ids.map { state.space.table[$0]?.offset ?? 0 } } }
         operations.room = { self.currentRoom }
         operations.pause = { MachineFacts.pause(milliseconds: 1) }
         operations.statistics = { self.statistics }

@@ -33,6 +33,26 @@ struct RecordRead: Sendable {
     var pages: Range<Int> { (place.offset & -TierSpace.pageBytes)..<TierSpace.roundedUp(place.offset + place.bytes) }
 }
 
+/// Records that follow each other closely, and take one read.
+struct RecordRun {
+    private(set) var records: [RecordRead]
+    private(set) var pages: Range<Int>
+
+    /// The order of the records stays.
+    static func joining(_ reads: [RecordRead]) -> [RecordRun] {
+        var runs: [RecordRun] = []
+        for read in reads {
+            guard let last = runs.last?.records.last, read.place.isClose(after: last.place) else {
+                runs.append(RecordRun(records: [read], pages: read.pages))
+                continue
+            }
+            runs[runs.count - 1].records.append(read)
+            runs[runs.count - 1].pages = runs[runs.count - 1].pages.lowerBound..<read.pages.upperBound
+        }
+        return runs
+    }
+}
+
 /// A record in a buffer.
 struct StoredRecord {
     let id: ColdID
@@ -99,14 +119,18 @@ struct TierFile: Sendable {
     }
 
     func read(_ range: Range<Int>, into buffer: borrowing PageBuffer) throws(TierFailure) -> ByteView {
+        try read(range, to: buffer.start)
+        return ByteView(start: buffer.start, count: range.count)
+    }
+
+    private func read(_ range: Range<Int>, to start: UnsafeMutablePointer<UInt8>) throws(TierFailure) {
         var done = 0
         while done < range.count {
             let count = RawFile.read(
-                transfers, at: range.lowerBound + done, into: buffer.start + done, count: range.count - done)
+                transfers, at: range.lowerBound + done, into: start + done, count: range.count - done)
             guard count > 0 else { throw failure("read", at: range.lowerBound + done, result: count) }
             done += count
         }
-        return ByteView(start: buffer.start, count: range.count)
     }
 
     func readPayload(_ record: RecordRead) throws(TierFailure) -> [UInt64] {
@@ -116,23 +140,28 @@ struct TierFile: Sendable {
         return words
     }
 
-    /// The buffer must have room for the pages of all records.
-    func readPayloads(_ records: [RecordRead], in batch: TransferBatch, through buffer: borrowing PageBuffer)
+    /// The buffer must have room for the pages of all runs.
+    func readPayloads(_ runs: [RecordRun], in batch: TransferBatch?, through buffer: borrowing PageBuffer)
         throws(TierFailure) -> [[UInt64]]
     {
-        var start = buffer.start
-        var views: [ByteView?] = []
-        for record in records {
-            let pages = record.pages
-            batch.read(from: transfers, at: pages.lowerBound, into: start, count: pages.count, tag: views.count)
-            views.append(ByteView(start: start, count: pages.count))
-            start += pages.count
+        var starts = [buffer.start]
+        var isRead = runs.map { _ in false }
+        for (index, run) in runs.enumerated() {
+            batch?.read(
+                from: transfers, at: run.pages.lowerBound, into: starts[index], count: run.pages.count, tag: index)
+            starts.append(starts[index] + run.pages.count)
         }
-        batch.run { index, count in if count != records[index].pages.count { views[index] = nil } }
-        // A plain read completes a short one, or says why it has failed.
-        return try zip(records, views).map { (record, view) throws(TierFailure) in
-            if let view { try payload(of: record, in: view) } else { try readPayload(record) }
+        batch?.run { index, count in isRead[index] = count == runs[index].pages.count }
+        var payloads: [[UInt64]] = []
+        for (index, run) in runs.enumerated() {
+            // A plain read completes a short one, or says why it has failed.
+            if !isRead[index] { try read(run.pages, to: starts[index]) }
+            for record in run.records {
+                let start = starts[index] + (record.pages.lowerBound - run.pages.lowerBound)
+                payloads.append(try payload(of: record, in: ByteView(start: start, count: record.pages.count)))
+            }
         }
+        return payloads
     }
 
     private func payload(of wanted: RecordRead, in pages: ByteView) throws(TierFailure) -> [UInt64] {

@@ -18,7 +18,7 @@ final class TierReader {
 
     func run(_ wakeUp: WakeUp) {
         while true {
-            while let ids = tier.change({ $0.pinned.takeBatch(orRest: wakeUp) }) { fetch(ids) }
+            while let ids = tier.change({ $0.pinned.takeBatch(orRest: wakeUp, $0.space.table) }) { fetch(ids) }
             wakeUp.waitAndClear()
         }
     }
@@ -58,9 +58,9 @@ final class TierReader {
     }
 
     private func readPayloads(_ reads: [RecordRead]) throws(TierFailure) -> [[UInt64]] {
-        guard let batch else { return try reads.map(tier.file.readPayload) }
-        let bytes = reads.reduce(0) { $0 + $1.pages.count }
-        if bytes <= Self.bufferBytes { return try tier.file.readPayloads(reads, in: batch, through: buffer) }
-        return try tier.file.readPayloads(reads, in: batch, through: PageBuffer(bytes: bytes))
+        let runs = RecordRun.joining(reads)
+        let bytes = runs.reduce(0) { $0 + $1.pages.count }
+        if bytes <= Self.bufferBytes { return try tier.file.readPayloads(runs, in: batch, through: buffer) }
+        return try tier.file.readPayloads(runs, in: batch, through: PageBuffer(bytes: bytes))
     }
 }

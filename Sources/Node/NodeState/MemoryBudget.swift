@@ -6,6 +6,12 @@ import Synchronization
 
 public struct MemoryBudget: ~Copyable, Sendable {
     @usableFromInline let limit = Atomic<Int>(0)
+    /// `limit`, or the ceiling of `MemoryPressure` while that is lower.
+    private let enforcedLimit = Atomic<Int>(0)
+    private let ceiling = Atomic<Int>(.max / 2)
+    /// Writes and merges wait until the resident memory has fallen.
+    public let isPressed = Atomic<Bool>(false)
+    private let consumerBytes = Guarded<[MemoryShares.Consumer: Int]>([:])
     /// See `MemoryShares`.
     private let mergedLimit = Atomic<Int>(.max / 2)
     private let workingLimit = Atomic<Int>(.max / 2)
@@ -102,7 +108,14 @@ public struct MemoryBudget: ~Copyable, Sendable {
         isOverLimit && (!makesRoom || isOutOfBounds)
     }
 
-    private var isOutOfBounds: Bool { dataBytes - limitBytes > limitBytes / 8 }
+    private var isOutOfBounds: Bool { dataBytes - enforcedBytes > min(limitBytes / 8, ceilingBytes - enforcedBytes) }
+
+    /// The memory at which the node evicts, spills or refuses writes; 0 for none.
+    public var enforcedBytes: Int { enforcedLimit.load(ordering: .relaxed) }
+    private var ceilingBytes: Int { ceiling.load(ordering: .relaxed) }
+    public var mergedBytesMax: Int { min(mergedLimit.load(ordering: .relaxed), ceilingBytes) }
+
+    public func share(of consumer: MemoryShares.Consumer) -> Int { consumerBytes.withLock { $0[consumer] ?? 0 } }
 
     /// Whether the node frees memory by itself when it needs some.
     public var makesRoom: Bool { evictionPolicy != .noEviction || canSpill }
@@ -112,7 +125,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
 
     /// Whether data and clients together take more than maxmemory.
     public var isOverLimit: Bool {
-        let limit = limitBytes
+        let limit = enforcedBytes
         return limit > 0 && dataBytes + clientBytes.load(ordering: .relaxed) + Self.ownBytes > limit
     }
 
@@ -130,28 +143,36 @@ public struct MemoryBudget: ~Copyable, Sendable {
 
     /// Whether data exceeds maxmemory by more than the evictions of a peer, which are on their way, will free.
     public var isFarOverLimit: Bool {
-        let limit = limitBytes
+        let limit = enforcedBytes
         return limit > 0 && dataBytes - limit >= limit / 32
     }
 
     /// The memory that requests and replies can take before the process reaches its limit.
-    public var spareBytes: Int { workingLimit.load(ordering: .relaxed) - dataBytes }
-
-    /// How much more data the peers may add; negative beyond the limit. A node that evicts or spills always has room.
-    /// So has one whose values wait to settle, because only the messages of its peers settle them.
-    public var roomForPeersBytes: Int {
-        let room = mergedLimit.load(ordering: .relaxed) - dataBytes
-        return makesRoom && !isExhausted || isFullOfUnsettledValues ? .max / 2 : room
+    public var spareBytes: Int {
+        min(workingLimit.load(ordering: .relaxed), ceilingBytes + ceilingBytes / 64) - dataBytes
     }
+
+    /// Whether the peers have brought the data to the most that the process can hold.
+    @inline(__always)
+    public var isFullOfMerges: Bool { dataBytes > mergedBytesMax }
+
+    /// Whether the node makes room for what its peers send. Values that wait to settle count as room, because only the
+    /// messages of the peers settle them.
+    public var makesRoomForPeers: Bool { makesRoom && !isExhausted || isFullOfUnsettledValues }
+
+    /// How much more data the peers may add; negative beyond the limit.
+    public var roomForPeersBytes: Int { makesRoomForPeers ? .max / 2 : mergedBytesMax - dataBytes }
 
     /// Whether the frames of peers have to be left to a later state transfer.
     @inline(__always)
-    public var stallsPeers: Bool { dataBytes > mergedLimit.load(ordering: .relaxed) && roomForPeersBytes < 0 }
+    public var stallsPeers: Bool { isFullOfMerges && !makesRoomForPeers }
 
-    /// A stalled node still merges small states, because only they bring the peers' deletions.
-    public func admitsState(bytes: Int) -> Bool {
+    /// A stalled node still merges small states, because only they bring the peers' deletions. A state that `isStaged`
+    /// has lowered the ceiling already.
+    public func admitsState(bytes: Int, isStaged: Bool = false) -> Bool {
         let limit = mergedLimit.load(ordering: .relaxed)
-        return bytes <= roomForPeersBytes || bytes < limit / 1024 && -roomForPeersBytes < limit / 32
+        let room = limit - dataBytes
+        return bytes <= roomForPeersBytes || isStaged && bytes <= room || bytes < limit / 1024 && -room < limit / 32
     }
 
     /// Whether the clients hold more than they may together, so that one of them has to be closed.
@@ -214,7 +235,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     public var canSpill: Bool { hasTier && !isSpillingStuck.load(ordering: .relaxed) }
 
     public func isAbove(_ level: Spiller.Level) -> Bool {
-        let limit = limitBytes
+        let limit = enforcedBytes
         return limit > 0
             && dataBytes + clientBytes.load(ordering: .relaxed) + Self.ownBytes > limit - limit / 100
                 * (100 - level.rawValue)
@@ -237,14 +258,34 @@ public struct MemoryBudget: ~Copyable, Sendable {
     // MARK: Settings
 
     func adopt(_ settings: Settings) {
-        limit.store(settings.integer(.maxmemory), ordering: .relaxed)
-        mergedLimit.store(settings.memoryShares.mergedBytesMax, ordering: .relaxed)
-        workingLimit.store(settings.memoryShares.workingBytesMax, ordering: .relaxed)
+        let shares = settings.memoryShares
+        consumerBytes.withLock { bytes in
+            for consumer in MemoryShares.Consumer.allCases { bytes[consumer] = shares.bytes(for: consumer) }
+            limit.store(settings.integer(.maxmemory), ordering: .relaxed)
+            enforceCeiling()
+        }
+        mergedLimit.store(shares.mergedBytesMax, ordering: .relaxed)
+        workingLimit.store(shares.workingBytesMax, ordering: .relaxed)
         samples.store(settings.integer(.maxmemorySamples), ordering: .relaxed)
         policy.store(Self.policy(named: settings.text(.maxmemoryPolicy)).rawValue, ordering: .relaxed)
         frequencyLogFactor.store(settings.integer(.lfuLogFactor), ordering: .relaxed)
         frequencyDecayMinutes.store(settings.integer(.lfuDecayTime), ordering: .relaxed)
     }
+
+    /// A node without `maxmemory` gets `impliedBytes` as its limit. Returns whether it has.
+    func adopt(_ pressure: MemoryPressure, impliedBytes: Int?) -> Bool {
+        isPressed.store(pressure.holdsWrites, ordering: .relaxed)
+        return consumerBytes.withLock { _ in
+            let implied = limitBytes == 0 ? impliedBytes : nil
+            if let implied { limit.store(implied, ordering: .relaxed) }
+            ceiling.store(pressure.ceilingBytes, ordering: .relaxed)
+            enforceCeiling()
+            return implied != nil
+        }
+    }
+
+    /// Call under the lock. It leaves a thirty-second for the writes that peers have accepted at the same time.
+    private func enforceCeiling() { enforcedLimit.store(min(limitBytes, ceilingBytes / 33 * 32), ordering: .relaxed) }
 
     private static func policy(named name: String) -> EvictionPolicy {
         switch name {

@@ -1,5 +1,7 @@
 /// The interface between commands and the server process. It is injected, so that commands are deterministic in the
 /// simulator.
+import A2Backlog
+import A2Base
 import A2Consensus
 import A2Options
 
@@ -99,6 +101,8 @@ public struct ProcessInterface: Sendable {
     public var hangDisk: @Sendable (_ milliseconds: Int64) -> Void = { _ in }
     /// The peer thread is about to lock a partition for a long time, so loops must avoid it. Nil ends the reservation.
     public var reserveForJoin: @Sendable (Int?) -> Void = { _ in }
+    /// Nil on a node without a disk, and if the file cannot be created.
+    public var makeSpool: @Sendable () -> Spool? = { nil }
     /// Returns cryptographically random bytes.
     public var secretBytes: @Sendable (Int) -> [UInt8] = { [UInt8](repeating: 0, count: $0) }
     /// For ACL LOAD and ACL SAVE.
@@ -108,4 +112,17 @@ public struct ProcessInterface: Sendable {
     public var nanosecondsPerTick = 1.0
 
     public init() {}
+}
+
+/// A temporary file for bytes that are too many to keep in memory.
+public struct Spool {
+    /// Returns false, and adds nothing, if the disk has no room.
+    public let append: (ByteView) -> Bool
+    /// The bytes so far. The system reads them as they are used, and may drop them again.
+    public let map: () -> LargeBody?
+
+    public init(append: @escaping (ByteView) -> Bool, map: @escaping () -> LargeBody?) {
+        self.append = append
+        self.map = map
+    }
 }

@@ -21,7 +21,7 @@ public struct RequestMemory {
 
     /// `countedBytes` is the part of `MemoryBudget.clientBytes` that belongs to the request itself.
     public init(_ node: Node, countedBytes: Int = 0) {
-        limitBytes = node.memory.limitBytes
+        limitBytes = node.memory.enforcedBytes
         dataBytes = node.memory.dataBytes
         clientBytes = node.memory.clientBytes.load(ordering: .relaxed) - countedBytes
         spareBytes = node.memory.spareBytes

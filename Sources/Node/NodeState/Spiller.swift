@@ -22,12 +22,15 @@ public struct Spiller {
 
     private var sampler = SpillSampler()
     private var nextIndex = 0
+    /// The bytes that are still to be spilled from that partition. Its values then lie together in the tier's file.
+    private var runBytesLeft = 0
     /// The number of partitions in a row that had nothing to spill, and when that count last began from zero.
     private var exhaustedCount = 0
     private var recountMilliseconds = Int64.min
 
     /// Above the limit, a caller takes up to this many steps, which may be tens of milliseconds.
     private static var stepsOverLimitMax: Int { 4096 }
+    private static var runBytesMax: Int { 64 << 10 }
     private static var stepsMax: Int { 8 }
 
     public init() {}
@@ -52,9 +55,16 @@ public struct Spiller {
             }
             guard steps < (node.memory.isOverLimit ? Self.stepsOverLimitMax : Self.stepsMax) else { return .unfinished }
             var hasMore = false
-            nextIndex = (nextIndex + 1) % partitionCount
+            let beginsRun = runBytesLeft <= 0
+            nextIndex = (nextIndex + (beginsRun ? 1 : 0)) % partitionCount
+            var bytesLeft = exchange(&runBytesLeft, with: 0)
             lend(nextIndex) { partition in
+                // A longer run would reach the hot keys of a small partition.
+                if beginsRun { bytesLeft = min(partition.pointee.usedBytes / 32, Self.runBytesMax) }
+                let coldBytes = partition.pointee.coldBytes
                 hasMore = sampler.step(in: partition, context.pointee)
+                // A step that spills nothing still shortens the run.
+                if hasMore { runBytesLeft = bytesLeft - max(partition.pointee.coldBytes - coldBytes, 2048) }
                 node.memory.report(partition)
                 node.memory.add(partition.pointee.takeUnreportedIneligible())
             }

@@ -104,7 +104,19 @@ public enum RawFile {
     /// A read-only mapping of the first `length` bytes, to be given to `unmap`; nil with the negated errno in `error`.
     public static func map(_ file: Int32, length: Int, error: inout Int32) -> UnsafePointer<UInt8>? {
         guard let base = simulated?.map(file, length: length) ?? a2_file_map(file, length, &error) else { return nil }
+        if simulated == nil { mappedLengths.withLock { $0[UInt(bitPattern: base)] = length } }
         return UnsafePointer(base.assumingMemoryBound(to: UInt8.self))
+    }
+
+    private static let mappedLengths = Guarded<[UInt: Int]>([:])
+
+    /// For a process near its limit, whose readers may be in the middle of one long record.
+    public static func releaseAllPages() {
+        mappedLengths.withLock { lengths in
+            for case (let base?, let length) in lengths.map({ (UnsafePointer<UInt8>(bitPattern: $0.key), $0.value) }) {
+                releasePages(base, length: length)
+            }
+        }
     }
 
     /// The mapping stays valid: its pages are mapped again when they are read.
@@ -115,6 +127,7 @@ public enum RawFile {
 
     public static func unmap(_ base: UnsafePointer<UInt8>, length: Int) {
         simulated?.noteMapping(at: UnsafeMutableRawPointer(mutating: base), bytes: nil)
+        if simulated == nil { mappedLengths.withLock { $0[UInt(bitPattern: base)] = nil } }
         _ = a2_unmap(UnsafeMutableRawPointer(mutating: base), length)
     }
 

@@ -10,7 +10,7 @@ public enum ProcessFacts {
 
     public static var id: Int32 { simulated == nil ? getpid() : 1 }
 
-    public static var residentBytes: Int { simulated == nil ? Int(a2_resident_bytes()) : 0 }
+    public static var residentBytes: Int { simulated?.residentBytes ?? Int(a2_resident_bytes()) }
 
     public static var physicalMemoryBytes: Int { simulated == nil ? Int(a2_physical_memory_bytes()) : 1 << 32 }
 

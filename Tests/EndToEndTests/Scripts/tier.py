@@ -143,7 +143,8 @@ def documents():
 
 
 def absent_member():
-    """Edited documents still spill. Incremented hashes cannot, and must not cost the keys that are in the tier."""
+    """Edited documents and counted hashes still spill. Hashes with sums of fractions cannot, and must not cost the keys that
+    are in the tier."""
     first, second = Cluster(2, TIER, peers="earlier").nodes
     fill(first)
     second.kill()
@@ -156,9 +157,47 @@ def absent_member():
     until(lambda: first.call("SET after value") == first.call("CONFIG SET maxmemory-policy allkeys-lru") == b"OK")
     for index in range(1, KEY_COUNT, 2):
         assert first.call(f"HINCRBY key:{index} n 1") == 1
+    assert int(info(first)["evicted_keys"]) == 0 and first.call("HINCRBY key:1 n 1") == 2
+    check(first)
+    for index in range(1, KEY_COUNT, 2):
+        assert first.call(f"HINCRBYFLOAT key:{index} x 0.5") == b"0.5"
     until(lambda: "tier-unsettled" in str(first.call("A2.HEALTH")))
     assert int(info(first)["evicted_keys"]) > 0
     check(first, range(0, KEY_COUNT, 2))
+
+
+def sequential_reads():
+    """A snapshot reads the file in long runs, and the figure of the ineligible memory follows deletions."""
+    node = Node("--tier-dir tier --tier-size 256mb --maxmemory 32mb --threads 1")
+    wait_until_ready(node)
+    fill(node, range(40_000), size=1000, prefix="{tag}")
+
+    def read_bytes():
+        return int(dict(line.split(": ") for line in open(f"/proc/{node.process.pid}/io"))["read_bytes"])
+    before = read_bytes()
+    assert node.call("SAVE") == b"OK"
+    assert read_bytes() - before < 2 * figure(node, "bytes"), (read_bytes() - before, figure(node, "bytes"))
+    assert node.call("FLUSHALL") == b"OK" and node.call("SETRANGE huge 9000000 x") == 9000001
+    until(lambda: 9000000 < figure(node, "ineligible_bytes") < 14000000)
+
+
+def start_without_the_tier():
+    """A start that does not fit answers LOADING while it tries to make room, and then names the limit that it needs."""
+    http_port = free_port()
+    node = Node(TIER.format(number=1).replace("64mb", "512mb"), is_plain=True)
+    for index in range(400):
+        assert node.call(f"SET key:{index}", b"v" * 500_000) == b"OK"
+    node.stop()
+    node.flags = f"serve --data-dir data1 --port {node.port} --peer-port {node.peer_port} --http-port {http_port} --memory-limit 200mb".split()
+    Process.start(node)
+    node.wait_for(lambda: "%)" in str(Client(node.port)("GET key:0")))
+    with socket.create_connection(("127.0.0.1", http_port)) as probe:
+        probe.sendall(b"GET /healthz HTTP/1.1\r\n\r\n")
+        assert b"200 OK" in (answer := probe.recv(4096)) and b"LOADING" in answer, answer
+    assert node.process.wait() != 0
+    node.flags[-1] = node.log.split("give it about ")[1].split(",")[0]
+    node.start()
+    assert node.call("DBSIZE") == 400
 
 
 def flipped_bit():

@@ -38,6 +38,59 @@ import Testing
         }
     }
 
+    @Test("Near the limit writes wait for a second, reads do not, and other memory lowers that of the data")
+    func pressure() {
+        simulate(Layout(regions: [1], options: ["memory-limit=1gb"])) { cluster in
+            func milliseconds(of line: String) -> Int64 {
+                let start = cluster.nowMilliseconds
+                cluster.expect(!cluster.client(1).call(line).isError, "\(line) fails")
+                return cluster.nowMilliseconds - start
+            }
+            func enforcedMegabytes() -> Int64 {
+                (cluster.info(cluster[1], "memory").integer("a2_memory_enforced") ?? 0) >> 20
+            }
+            cluster.ask(cluster[1], "SET k v")
+            cluster.expect(enforcedMegabytes() == 773, "the limit of the data is \(enforcedMegabytes())")
+            cluster[1].process?.residentBytes = 1000 << 20
+            cluster.pass(milliseconds: 300)
+            cluster.expect(milliseconds(of: "GET k") < 50, "a read waits")
+            cluster.expect(500...1200 ~= milliseconds(of: "SET k w"), "a write does not wait, or for too long")
+            cluster.expect(milliseconds(of: "DEL k") < 50, "writes still wait")
+            cluster.expect(enforcedMegabytes() < 600, "the data may take \(enforcedMegabytes())")
+            cluster[1].process?.residentBytes = 0
+            cluster.pass(milliseconds: 300)
+            cluster.expect(enforcedMegabytes() == 773, "the limit of the data stays at \(enforcedMegabytes())")
+        }
+    }
+
+    @Test("A cache evicts for the writes of a peer whose own limit is higher") func evictsForPeers() {
+        simulate(Layout(regions: [2], options: ["maxmemory-policy=allkeys-lru"])) { cluster in
+            cluster.ask(cluster[2], "CONFIG SET memory-limit 98mb maxmemory 3mb")
+            var hasEvicted = false
+            cluster.onProbe = { _, name in hasEvicted = hasEvicted || name == "the thread of the peers evicts" }
+            let value = String(repeating: "v", count: 8000)
+            _ = cluster.ask(cluster[1], (0..<2000).map { ["SET", "\($0)", value] })
+            cluster.awaitEqualData(milliseconds: 60_000)
+            cluster.expect(hasEvicted, "only upkeep has evicted")
+            let info = cluster.info(cluster[2], "memory")
+            cluster.expect((info.integer("used_memory_peak") ?? .max) < 6 << 20, "the node has passed its limit")
+        }
+    }
+
+    @Test("A state that is too large for memory joins from a file, and is there after a crash") func spooledState() {
+        simulate(Layout(regions: [1], hasSmallLimits: true)) { cluster in
+            var isSpooled = false
+            cluster.onProbe = { _, name in isSpooled = isSpooled || name == "a large state goes to a file" }
+            _ = cluster.ask(
+                cluster[1], (0..<400).map { ["HSET", "{tag}\($0)", "f", String(repeating: "v", count: 500)] })
+            cluster.ask(cluster[1], "SAVE")
+            cluster.join(inRegion: 0)
+            cluster.crash([cluster[2]], losesPower: false)
+            cluster.expect(isSpooled, "the state stays in memory")
+            cluster.expect("DBSIZE", at: 2, gives: "400")
+        }
+    }
+
     @Test("A maxmemory that leaves too little room is refused with one that fits") func refusal() {
         simulate(Layout(regions: [1], options: ["memory-limit=1gb"])) { cluster in
             let error = cluster.client(1).call("CONFIG SET maxmemory 900mb").errorText ?? ""

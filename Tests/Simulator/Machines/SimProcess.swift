@@ -175,6 +175,8 @@ public final class SimProcess: SystemCalls {
         return pendingSignals.isEmpty ? 0 : pendingSignals.removeFirst()
     }
 
+    public var residentBytes = 0
+
     public func noteMapping(at base: UnsafeMutableRawPointer, bytes: Int?) { mappedBytes[base] = bytes }
 
     // MARK: Waiting for descriptors

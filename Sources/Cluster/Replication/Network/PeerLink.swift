@@ -19,8 +19,7 @@ final class PeerLink {
     let sealed: SealedConnection?
     /// The client address that the upstream has advertised.
     var entrance: Entrance?
-    /// The pieces of a state being received.
-    let state: UnsafeMutablePointer<ByteBuffer>
+    var incomingState: IncomingState?
     /// The channels in which large messages are queued and reassembled.
     let stream = ChannelBuffer()
     let bulk = ChannelBuffer()
@@ -87,15 +86,11 @@ final class PeerLink {
         heardMilliseconds = now.monotonicMilliseconds
         output = .allocate(capacity: 1)
         output.initialize(to: ByteBuffer(capacity: 4096))
-        state = .allocate(capacity: 1)
-        state.initialize(to: ByteBuffer())
     }
 
     deinit {
         output.deinitialize(count: 1)
         output.deallocate()
-        state.deinitialize(count: 1)
-        state.deallocate()
     }
 
     var isEstablished: Bool { peer != nil && !isClosing }

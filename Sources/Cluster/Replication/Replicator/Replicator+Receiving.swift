@@ -5,6 +5,7 @@ import A2Execution
 import A2Keyspace
 import A2Membership
 import A2NodeState
+import A2Options
 import A2PeerWire
 
 extension Replicator {
@@ -49,9 +50,10 @@ extension Replicator {
 
     /// Returns the number of bytes consumed; nil if the link must close.
     private func acceptBatch(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
+        if node.memory.isFullOfMerges { executor.evictForPeers() }
         let fetch = node.memory.hasTier ? executor.fetchColdValues(forFrames: bytes) : nil
         defer { withExtendedLifetime(fetch) {} }
-        guard let parallel, let origin = link.peerReplica, faults.isEmpty, !node.memory.stallsPeers,
+        guard let parallel, let origin = link.peerReplica, faults.isEmpty, !stallsFrames,
             let outcome = parallel.merge(bytes, beside: executor, rules: { laneRules(origin: origin, now) })
         else { return acceptWholeFrames(bytes, link, now) }
         let count = UInt64(outcome.appliedCount)
@@ -179,7 +181,7 @@ extension Replicator {
             return false
         }
         guard network.holdings.receives(header.partition) else { return true }
-        if node.memory.stallsPeers, header.partition != StoredUsers.partition {
+        if stallsFrames, header.partition != StoredUsers.partition {
             leaveToState(header, link, now)
             return true
         }
@@ -251,6 +253,12 @@ extension Replicator {
         return true
     }
 
+    /// A cache that may not write cannot evict either. It still takes states, which remove about as much as they add.
+    private var stallsFrames: Bool {
+        guard node.memory.isFullOfMerges else { return false }
+        return node.memory.stallsPeers || !node.memory.hasTier && !executor.takesWrites
+    }
+
     /// A frame that waited would also hold up the deletions behind it. The partition with users and settings is exempt.
     @inline(never)
     private func leaveToState(_ header: FrameHeader, _ link: PeerLink, _ now: Moment) {
@@ -260,7 +268,7 @@ extension Replicator {
     }
 
     private func hold(_ header: FrameHeader, bytes: ByteView, link: PeerLink, now: Moment) {
-        let bytesMax = settings.bounds.heldFrameBytesMax(memoryLimitBytes: node.memory.limitBytes)
+        let bytesMax = node.memory.share(of: .heldFrames)
         let awaitsState = repair.isRequested(partition: header.partition)
         if !held.insert(bytes, header, bytesMax: bytesMax, awaitsState: awaitsState) {
             probe("a frame cannot be held")

@@ -3,6 +3,7 @@
 /// A peer reports the version vectors of all its partitions when a link starts, when this node has fallen out of its
 /// backlog, and on request. If one is ahead, this node requests the partition's state and sends its own vector. Writes
 /// that may still arrive as frames are requested only after a delay.
+import A2Backlog
 import A2Base
 import A2Execution
 import A2Keyspace
@@ -133,27 +134,31 @@ extension Replicator {
         // A link's states arrive one after another, never interleaved.
         if link.receiving.stateRequest != request {
             link.receiving.stateRequest = request
-            link.state.pointee.removeAll()
+            link.incomingState = IncomingState()
             link.receiving.stagedBase =
                 network.holdings.filling.contains(partition) ? executor.stageBase(partition) : nil
         }
-        link.state.pointee.append(body)
+        link.incomingState?.append(body, on: node)
         link.receiving.stagedBase?.load(body, executor.context.pointee)
+        if let bytes = link.receiving.stagedBase?.usedBytes, !node.memory.admitsState(bytes: bytes, isStaged: true) {
+            link.receiving.stagedBase = nil
+        }
         guard isLast else { return }
         let ownBefore = executor.versions(partition)[replica]
         let source = link.receiving.question.stateSource.take()
-        if node.parked.contains(partition) { return postpone(request, link, now) }
-        if partition != StoredUsers.partition, !node.memory.admitsState(bytes: link.state.pointee.count),
-            case let bytes = link.state.pointee.view.newStateBytes, !node.memory.admitsState(bytes: bytes)
+        let staged = link.receiving.stagedBase.take()
+        guard let state = link.incomingState.take()?.finish(), !node.parked.contains(partition) else {
+            return postpone(request, link, now)
+        }
+        if partition != StoredUsers.partition, staged?.usedBytes == nil,
+            !node.memory.admitsState(bytes: state.view.count),
+            case let bytes = state.view.newStateBytes, !node.memory.admitsState(bytes: bytes)
         {
             probe("a state does not fit into memory")
-            link.state.pointee = ByteBuffer()
-            link.receiving.stagedBase = nil
             return postpone(request, link, now, lackingBytes: bytes)
         }
         let outcome = executor.join(
-            partition, state: exchange(&link.state.pointee, with: ByteBuffer()),
-            staged: link.receiving.stagedBase.take(), limit: network.latestFollowed(now),
+            partition, state: state, staged: staged, limit: network.latestFollowed(now),
             adoptsOwnWrites: recovery.isAsking)
         switch outcome {
         case .ahead:

@@ -92,44 +92,55 @@ struct CellCursor: Sendable {
     /// The key length of the large collection being scanned; 0 outside one.
     var collectionNameBytes: Int { collections.last?.key.count ?? 0 }
 
-    /// Where the scan continues once it has left its large collections.
-    var tablePosition: TablePosition { TablePosition(database: database, hash: position) }
     var isInCollection: Bool { !collections.isEmpty }
 
     /// Visits the cells of one bucket whose keys satisfy `wants`. A stub that `reads` rejects stands for its whole
     /// value.
     @inline(__always)
     mutating func step(
-        _ partition: UnsafeMutablePointer<Partition>, wants: (Int, ByteView) -> Bool = { _, _ in true },
+        _ partition: UnsafeMutablePointer<Partition>, wants: (Int, Entry) -> Bool = { _, _ in true },
         reads: (_ stub: Entry) -> Bool, _ body: (CellPlace, Entry) -> Void
     ) {
         if let key = collections.last { return step(in: key, partition, body) }
         let database = database
-        var large: [DatabaseKey] = []
         var next: UInt64?
         if partition.pointee.tables[database].count > 0 {
             next = partition.pointee.tables[database].visit(position) { slot in
-                let entry = slot.entry
-                guard wants(database, entry.key) else { return }
-                if entry.isCold, reads(entry) {
-                    return entry.forEachColdCell(database: database, in: partition.pointee.pages.coldStore, body)
-                }
-                guard entry.kind == .collection, !entry.isCold else {
-                    return body(CellPlace(database: database, key: entry.key), entry)
-                }
-                if entry.isClosed
-                    || entry.collection.pointee.storage.count <= Self.smallCollectionMax
-                        && !partition.pointee.faults.contains(.takesLargePaths)
-                {
-                    return entry.forEachCell(database: database, body)
-                }
-                let type = entry.collection.pointee.type
-                large.append(DatabaseKey(CellPlace(database: database, key: entry.key, type: type, part: .whole)))
+                if wants(database, slot.entry) { visit(slot.entry, database: database, partition, reads: reads, body) }
             }
         }
-        collections = large
         position = next ?? 0
         if next == nil { self.database += 1 }
+    }
+
+    /// Visits a key that `wants` has put off.
+    mutating func step(
+        to key: DeferredColdKeys.Key, _ partition: UnsafeMutablePointer<Partition>, reads: (_ stub: Entry) -> Bool,
+        _ body: (CellPlace, Entry) -> Void
+    ) {
+        key.forEachValue(in: partition) { visit($0, database: Int(key.database), partition, reads: reads, body) }
+    }
+
+    /// A large collection is left to the next steps.
+    @inline(__always)
+    private mutating func visit(
+        _ entry: Entry, database: Int, _ partition: UnsafeMutablePointer<Partition>, reads: (_ stub: Entry) -> Bool,
+        _ body: (CellPlace, Entry) -> Void
+    ) {
+        if entry.isCold, reads(entry) {
+            return entry.forEachColdCell(database: database, in: partition.pointee.pages.coldStore, body)
+        }
+        guard entry.kind == .collection, !entry.isCold else {
+            return body(CellPlace(database: database, key: entry.key), entry)
+        }
+        if entry.isClosed
+            || entry.collection.pointee.storage.count <= Self.smallCollectionMax
+                && !partition.pointee.faults.contains(.takesLargePaths)
+        {
+            return entry.forEachCell(database: database, body)
+        }
+        let type = entry.collection.pointee.type
+        collections.append(DatabaseKey(CellPlace(database: database, key: entry.key, type: type, part: .whole)))
     }
 
     private mutating func step(

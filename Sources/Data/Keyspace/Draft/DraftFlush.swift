@@ -162,7 +162,9 @@ extension PartitionDraft {
         var position: UInt64? = partition.pointee.collections.isEmpty ? nil : 0
         while let at = position {
             position = flush.aside.pointee.visit(at) { slot in
-                guard slot.entry.kind == .collection, !slot.entry.isClosed || dependencies != nil else { return }
+                guard slot.entry.kind == .collection,
+                    !slot.entry.isClosed || dependencies != nil || partition.pointee.hasColdHistories(slot.entry)
+                else { return }
                 if slot.entry.isCold, slot.entry.stamp <= partition.pointee.settleCut { return }
                 // A collection that is opened here is freed with the table.
                 let old =

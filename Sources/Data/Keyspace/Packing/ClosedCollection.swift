@@ -26,6 +26,11 @@ struct ClosedCollection {
     @inline(__always) var type: ValueType { ValueType(rawValue: flags & 7) ?? .string }
     @inline(__always) var isHashInMemory: Bool { flags & (7 | Stub.flagCold) == ValueType.hash.rawValue }
 
+    /// Only a cold collection can be closed with counters that a frame in flight still needs.
+    func hasColdHistories(after settleCut: Stamp) -> Bool {
+        flags & Stub.flagCold != 0 && flags & Self.flagHistories != 0 && owner.stamp > settleCut
+    }
+
     /// For the entry of an open or a closed collection: the flags that do not describe its cells or a queue.
     static func flagsWithoutCells(of owner: Entry) -> UInt8 {
         let flags = owner.isClosed ? ClosedCollection(owner: owner).flags : flags(of: owner.collection)

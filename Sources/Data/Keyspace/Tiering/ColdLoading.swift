@@ -89,7 +89,7 @@ extension Partition {
         }
     }
 
-    /// Marks do not settle while they are on disk, so that the cut of a returning member causes no reads.
+    /// Marks and counters do not settle while they are on disk, so that the cut of a returning member causes no reads.
     fileprivate mutating func awaitSettling(of marked: Entry, at place: WaitingCounters.Place) {
         if marked.waits || isStandalone { return }
         marked.waits = true
@@ -122,12 +122,16 @@ extension Partition {
         return collection
     }
 
+    func hasColdHistories(_ entry: Entry) -> Bool {
+        entry.isClosed && ClosedCollection(owner: entry).hasColdHistories(after: settleCut)
+    }
+
     /// Removes a cold key without reading it, if the clear covers all its writes. Returns whether it does.
     mutating func clearCold(
         at position: SlotPosition, database: Int, by frame: FrameContext, _ context: inout ExecutionContext
     ) -> Bool {
         let entry = position.entry
-        guard entry.isCold,
+        guard entry.isCold, !hasColdHistories(entry),
             entry.isColdAndPlain && frame.clears(entry.stamp) || frame.hasSeenAll(upTo: entry.stamp, in: &self)
         else { return false }
         announce(database, entry.key, removing: entry.valueType, &context)
@@ -140,7 +144,7 @@ extension Partition {
     mutating func deleteColdCollection(_ key: ByteView, database: Int, _ context: inout ExecutionContext) -> Bool {
         let hash = hash(of: key)
         guard let position = values(database, key, hash).anyCollection, position.entry.isCold,
-            causal.dependenciesBehind() == nil
+            !hasColdHistories(position.entry), causal.dependenciesBehind() == nil
         else { return false }
         _ = stampForWrite(&context)
         let type = position.entry.valueType
@@ -178,7 +182,14 @@ extension UnsafeMutablePointer<Collection> {
             return
         }
         willChange(image.key, hash, &partition)
-        insert(image.allocateCopy(in: &partition), hash, &partition)
+        let entry = image.allocateCopy(in: &partition)
+        insert(entry, hash, &partition)
+        guard entry.kind == .counter else { return }
+        probe("a counter returns from the tier")
+        let place = WaitingCounters.Place(
+            hash: hash, tick: entry.stamp.tick, database: UInt8(pointee.database), type: pointee.type,
+            keyHash: partition.hash(of: pointee.owner.key))
+        partition.awaitSettling(of: entry, at: place)
     }
 
     /// Call for a borrowed collection that stays in memory, before its entry changes.

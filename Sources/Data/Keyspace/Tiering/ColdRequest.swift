@@ -92,10 +92,10 @@ struct TablePosition: Comparable, Sendable {
 
 /// Lists the records that a state join reads, whatever the state contains: those of all cold keys but plain strings.
 public struct JoinPrefetch {
-    public private(set) var request = ColdRequest(bytesMax: 128 << 20)
+    public private(set) var request: ColdRequest
     private var position = TablePosition()
 
-    public init() {}
+    public init(bytesMax: Int) { request = ColdRequest(bytesMax: bytesMax) }
 
     /// One slice, with the partition locked. Returns whether the list is complete.
     public mutating func step(in partition: UnsafeMutablePointer<Partition>, bucketsMax: Int) -> Bool {

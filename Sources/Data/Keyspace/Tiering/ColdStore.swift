@@ -32,6 +32,8 @@ public final class ColdStore: Sendable {
         /// may be released meanwhile, so no partition has to stay locked.
         public var pin: @Sendable ([ColdID], _ completion: (@Sendable () -> Void)?) -> Void = { $1?() }
         public var unpin: @Sendable ([ColdID]) -> Void = { _ in }
+        /// Where each record lies. Reading records in that order takes fewer and longer reads.
+        public var offsets: @Sendable ([ColdID]) -> [Int] = { $0.map { Int($0.rawValue) } }
         public var room: @Sendable () -> Room = { .available }
         /// Returns after a short time, in which a store that is behind may catch up.
         public var pause: @Sendable () -> Void = {}

@@ -16,6 +16,8 @@ struct SpillHand {
     /// Of the last round.
     fileprivate var ineligible = IneligibleMemory()
     fileprivate var reported = IneligibleMemory()
+    /// When the last round ended, and the partition's memory then.
+    fileprivate var measured = (milliseconds: Int64.min, usedBytes: 0)
 }
 
 /// The memory that spilling cannot free.
@@ -71,6 +73,21 @@ public struct SpillSampler {
         return true
     }
 
+    /// One slice of a round that spills nothing. It keeps the figure of the ineligible memory true while there is room.
+    public static func measure(_ partition: UnsafeMutablePointer<Partition>, _ context: borrowing ExecutionContext) {
+        guard let store = partition.pointee.pages.coldStore, partition.pointee.draftStamp.isZero else { return }
+        let hand = partition.pointee.cold.hand
+        let usedBytes = partition.pointee.usedBytes
+        let mayBeStale = hand.ineligible.unsettledBytes > 0 || abs(usedBytes - hand.measured.usedBytes) > usedBytes / 64
+        guard mayBeStale, hand.measured.milliseconds + restMilliseconds < context.wallMilliseconds else { return }
+        partition.pointee.settleTouched(.zero)
+        var sampler = SpillSampler()
+        for _ in 0..<4 where partition.pointee.cold.hand.measured.milliseconds == hand.measured.milliseconds {
+            sampler.sample(partition, rule: SpillRule(store, nowMilliseconds: context.wallMilliseconds), context.access)
+            sampler.candidates.removeAll(keepingCapacity: true)
+        }
+    }
+
     private mutating func sample(_ partition: UnsafeMutablePointer<Partition>, rule: SpillRule, _ access: AccessClock) {
         var hand = partition.pointee.cold.hand
         let databaseCount = min(partition.pointee.databaseCount, Limits.databasesMax)
@@ -99,6 +116,7 @@ public struct SpillSampler {
             if hand.eligibleCount == 0 { hand.rest = (rule.nowMilliseconds + restMilliseconds, usedBytes) }
             hand.ineligible.bytes = max(usedBytes - hand.eligibleBytes, 0)
             hand.ineligible.unsettledBytes = exchange(&hand.unsettledBytes, with: 0)
+            hand.measured = (rule.nowMilliseconds, usedBytes)
             hand.position = TablePosition()
             hand.eligibleCount = 0
             hand.eligibleBytes = 0
@@ -156,7 +174,7 @@ private struct SpillRule {
         }
     }
 
-    /// Whether the collection would be closed if it were small enough.
+    /// Whether all that the collection holds can be written as images.
     private func isPlain(_ collection: UnsafeMutablePointer<Collection>) -> Bool {
         guard collection.count > 0, !collection.pointee.isContested, collection.pointee.flaggedHorizon == 0,
             collection.pointee.storage.goneCount == 0, collection.pointee.storage.volatileCount == 0
@@ -166,7 +184,7 @@ private struct SpillRule {
         while let at = position, isPlain {
             position = collection.pointee.storage.visitLoose(at) { slot in
                 let isMarks = collection.pointee.storage.isMarks(slot)
-                if isMarks ? slot.entry.kind != .marked : slot.entry.isUnsettled { isPlain = false }
+                if isMarks ? slot.entry.kind != .marked : !slot.entry.hasImage { isPlain = false }
             }
         }
         return isPlain
@@ -278,6 +296,12 @@ extension Entry {
             summarize(CellPlace(database: database, key: key), self)
         }
         return stub
+    }
+
+    /// For an element. A counter need not wait for its increments to settle, or one dead member would stop all spilling.
+    /// It must not be in another queue, as it is for a reset or a deadline.
+    fileprivate var hasImage: Bool {
+        !isUnsettled || kind == .counter && !hasDeadline && !counterHasDeadlineMarks && !CompactCounter(self).hasResets
     }
 
     private var stubFlags: UInt8 {

@@ -82,7 +82,7 @@ extension Entry {
     /// The stub of a string with a single write. Its stamp and deadline say all that a merge needs to replace it.
     var isColdAndPlain: Bool { kind == .cold && valueAddress.load(as: UInt8.self) & Stub.flagMarked == 0 }
 
-    /// The entry must be plain, marked or a closed collection.
+    /// The entry must be plain, marked, a counter or a closed collection.
     func appendImage(to record: inout ByteBuffer) {
         let value = kind == .shared ? block.view : inlineBytes
         let bytes = (Entry.bytesNeeded(key: keyLength, value: value.count, deadline: hasDeadline) + 7) & ~7

@@ -35,14 +35,17 @@ public final class JoinWalk {
     /// For strings and small collections.
     private var differences = JoinDifferences()
     /// The cold strings among them, which `finish` loads.
-    public private(set) var coldStrings = ColdRequest(bytesMax: 128 << 20)
+    public private(set) var coldStrings: ColdRequest
     private var keyNames = SharedKeyNames()
     private var collections: [DatabaseKey: JoinedCollection] = [:]
     /// Caches the last lookup, because the cells of a collection are consecutive.
     private var recent: (key: DatabaseKey, collection: JoinedCollection?)?
 
     /// Parses the state, which needs no partition lock. The bytes must outlive the walk. Nil if they are malformed.
-    public init?(_ state: ByteView, for partition: UnsafeMutablePointer<Partition>, largeCellsMin: Int) {
+    public init?(
+        _ state: ByteView, for partition: UnsafeMutablePointer<Partition>, largeCellsMin: Int,
+        readAheadBytesMax: Int = .max
+    ) {
         guard let salt = (try? StateReader(state))?.head.salt else { return nil }
         var names: Set<UInt64> = []
         var sizes: [DatabaseKey: Int] = [:]
@@ -75,6 +78,7 @@ public final class JoinWalk {
         self.sizes = sizes
         self.partition = partition
         self.largeCellsMin = largeCellsMin
+        coldStrings = ColdRequest(bytesMax: readAheadBytesMax)
     }
 
     public var latestStamp: Stamp { document.latestStamp }

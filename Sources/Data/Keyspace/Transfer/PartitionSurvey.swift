@@ -73,7 +73,7 @@ public struct PartitionSurvey {
         while steps < stepsMax, !cursor.isAtEnd(partition) {
             steps += 1
             cursor.step(
-                partition, wants: { subject.includes($0, $1) }, reads: { _ in readsCold },
+                partition, wants: { subject.includes($0, $1.key) }, reads: { _ in readsCold },
                 { place, entry in
                     steps += 1 + entry.footprintBytes / 256
                     add(place, entry, &exported)

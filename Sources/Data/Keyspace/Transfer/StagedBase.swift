@@ -29,11 +29,16 @@ public final class StagedBase {
         context.deinitialize(count: 1).deallocate()
     }
 
+    /// Nil once the state has turned out not to load in pieces.
+    public var usedBytes: Int? { loader == nil ? nil : staged.pointee.usedBytes }
+
     /// Needs no lock.
     public func load(_ piece: ByteView, _ joining: borrowing ExecutionContext) {
         context.pointee.nowMilliseconds = joining.nowMilliseconds
         context.pointee.access = joining.access
         do { try loader?.load(piece, context) } catch { loader.take()?.abandon() }
+        // Collections take up to twice their memory until they are packed.
+        if staged.pointee.usedBytes > workLimit(16 << 20, small: 16 << 10) { loader?.closeCollections() }
     }
 
     /// As `Partition.joinState`, with the partition locked. Nil if the caller has to call that instead.

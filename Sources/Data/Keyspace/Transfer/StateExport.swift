@@ -39,14 +39,25 @@ public struct StateExport: Sendable {
     /// Nil if cold values are read while the partition is locked.
     private var readAhead: ReadAhead?
 
-    /// The cold values of the next buckets.
     private struct ReadAhead {
-        var end = TablePosition()
+        var deferred = DeferredColdKeys()
+        /// How many of the next deferred keys are covered by `wanted`, or by `fetch`.
+        var listedCount = 0
         var wanted: (request: ColdRequest, store: ColdStore)?
         var fetch: ColdFetch?
 
-        static var recordsMax: Int { 64 }
-        static var bucketsMax: Int { 1024 }
+        private static var recordsMax: Int { 256 }
+
+        /// Returns whether values have to be fetched.
+        mutating func listUpcoming(in partition: UnsafeMutablePointer<Partition>) -> Bool {
+            var request = ColdRequest(bytesMax: 4 << 20)
+            for key in deferred.upcoming(in: partition).prefix(Self.recordsMax) where !request.isFull {
+                key.forEachValue(in: partition) { if $0.isCold { request.add($0) } }
+                listedCount += 1
+            }
+            wanted = request.isEmpty ? nil : partition.pointee.pages.coldStore.map { (request, $0) }
+            return wanted != nil
+        }
     }
 
     /// With `readsAhead`, the caller follows each slice with `fetchAhead` or `takeWantedValues`.
@@ -93,39 +104,37 @@ public struct StateExport: Sendable {
             settleCut: partition.pointee.settleCut, into: &out)
         var left = bucketsMax
         var cursor = cursor
-        while !cursor.isAtEnd(partition) {
+        var ahead = readAhead.take()
+        let defers = ahead != nil && partition.pointee.coldBytes > 0
+        func needsValue(_ stub: Entry) -> Bool { self.needsValue(of: stub, partition) }
+        while !cursor.isAtEnd(partition) || ahead?.deferred.isEmpty == false {
             // Each slice repeats its collection's name, so a long name needs a long slice.
             let written = out.count - start
             if left <= 0 || written >= bytesWanted, written / 2 >= cursor.collectionNameBytes { break }
-            if partition.pointee.coldBytes > 0, !cursor.isInCollection, lookAhead(from: cursor, partition) { break }
             left -= 1
-            cursor.step(partition, reads: { needsValue(of: $0, partition) }) {
+            if !cursor.isInCollection, ahead?.deferred.isDue == true || cursor.isAtEnd(partition) {
+                if ahead?.listedCount == 0, ahead?.listUpcoming(in: partition) == true { break }
+                guard let key = ahead?.deferred.take() else { break }
+                ahead?.listedCount -= 1
+                cursor.step(to: key, partition, reads: needsValue) { write($1, at: $0, partition: partition, to: &out) }
+                continue
+            }
+            cursor.step(partition) { database, entry in
+                guard defers, entry.isCold, needsValue(entry) else { return true }
+                ahead?.deferred.add(entry, database: database, in: partition)
+                return false
+            } reads: {
+                needsValue($0)
+            } _: {
                 write($1, at: $0, partition: partition, to: &out)
             }
         }
         self.cursor = cursor
+        readAhead = ahead
         out.append(Tag.endOfSlice)
-        guard cursor.isAtEnd(partition) else { return false }
+        guard cursor.isAtEnd(partition), ahead?.deferred.isEmpty != false else { return false }
         out.append(Tag.endOfState)
         return true
-    }
-
-    /// Lists the cold values of the next buckets, once the last list is used up. Returns whether they have to be
-    /// fetched.
-    private mutating func lookAhead(from cursor: CellCursor, _ partition: UnsafeMutablePointer<Partition>) -> Bool {
-        guard let listedEnd = readAhead?.end, cursor.tablePosition >= listedEnd,
-            let store = partition.pointee.pages.coldStore
-        else { return false }
-        var end = cursor.tablePosition
-        var wanted = ColdRequest(bytesMax: .max)
-        for _ in 0..<ReadAhead.bucketsMax {
-            guard end.database < partition.pointee.databaseCount, wanted.ids.count < ReadAhead.recordsMax,
-                wanted.bytes < 4 << 20
-            else { break }
-            end.visitStubs(in: partition) { if needsValue(of: $0, partition) { wanted.add($0) } }
-        }
-        readAhead = ReadAhead(end: end, wanted: wanted.isEmpty ? nil : (wanted, store))
-        return !wanted.isEmpty
     }
 
     /// Waits for the cold values of the next slice. Call while the partition is not locked.

@@ -198,9 +198,6 @@ struct InfoReport {
             ("used_memory_functions", "\(code.textBytes)"),
             ("used_memory_scripts", "\(evaluated.bytes + code.textBytes)"),
             ("used_memory_scripts_human", String(redisBytes: evaluated.bytes + code.textBytes)),
-            ("a2_memory_limit", "\(settings.memoryShares.processBytes)"),
-            ("a2_memory_merged_max", "\(settings.memoryShares.mergedBytesMax)"),
-            ("a2_memory_unmerged", "\(node.memory.unmergedBytes.load(ordering: .relaxed))"),
             ("maxmemory", "\(limit)"),
             ("maxmemory_human", String(redisBytes: limit)), ("maxmemory_policy", settings.text(.maxmemoryPolicy)),
             ("allocator_frag_ratio", ratio(active, to: used)), ("allocator_frag_bytes", "\(active - used)"),
@@ -214,6 +211,18 @@ struct InfoReport {
             ("mem_allocator", "a2"), ("active_defrag_running", arenas.runningCompactions > 0 ? "1" : "0"),
             ("lazyfree_pending_objects", "0"),
             ("lazyfreed_objects", "0"),
+        ] + memoryBudget(unaccountedBytes: resident - mapped - backlogBytes - lua)
+    }
+
+    private func memoryBudget(unaccountedBytes: Int) -> Fields {
+        let shares = MemoryShares.Consumer.allCases.map { "\($0.rawValue)=\(node.memory.share(of: $0))" }
+        return [
+            ("a2_memory_limit", "\(settings.memoryShares.processBytes)"),
+            ("a2_memory_enforced", "\(node.memory.enforcedBytes)"),
+            ("a2_memory_merged_max", "\(node.memory.mergedBytesMax)"),
+            ("a2_memory_unmerged", "\(node.memory.unmergedBytes.load(ordering: .relaxed))"),
+            ("a2_memory_shares", shares.joined(separator: ",")),
+            ("a2_memory_unaccounted", "\(max(unaccountedBytes, 0))"),
         ]
     }
 

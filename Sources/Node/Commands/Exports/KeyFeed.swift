@@ -33,7 +33,9 @@ public final class KeyFeed {
     public private(set) var walkedCount = 0
     /// The walk is in the last one.
     private var unwalked: [(partition: Int, database: Int)]
-    private var position: UInt64 = 0
+    /// Nil once only `deferred` is left of that database.
+    private var position: UInt64? = 0
+    private var deferred = DeferredColdKeys()
     /// Keys that the walk has found, and keys that have changed. Each list is of one partition, and is read from its end.
     private var found: [WaitedKey] = []
     private var changed: [WaitedKey] = []
@@ -64,20 +66,29 @@ public final class KeyFeed {
             found.removeLast()
             walkedCount += 1
         } else if let (partition, database) = unwalked.last {
-            var next: UInt64? = position
-            source(partition) { visit in
-                for _ in 0..<Self.bucketsPerStep {
-                    guard let start = next else { return }
-                    next = visit.visitKeys(database, from: start) {
-                        found.append(WaitedKey(database: database, name: $0.name.array))
-                    }
-                }
+            source(partition) { findKeys(in: database, $0) }
+            if position == nil, deferred.isEmpty {
+                unwalked.removeLast()
+                position = 0
             }
-            position = next ?? 0
-            if next == nil { unwalked.removeLast() }
             found.removeAll { !changes.isWanted($0) }
         }
         if isWalked { fetch = nil }
+    }
+
+    private func findKeys(in database: Int, _ visit: PartitionVisit) {
+        guard position != nil, !deferred.isDue else {
+            let names = deferred.takeNames(countMax: 256, in: visit.partition)
+            found = names.reversed().map { WaitedKey(database: database, name: $0) }
+            return
+        }
+        for _ in 0..<Self.bucketsPerStep {
+            guard let start = position else { return }
+            position = visit.visitKeys(database, from: start) {
+                if visit.defers($0.name, database: database, to: &deferred) { return }
+                found.append(WaitedKey(database: database, name: $0.name.array))
+            }
+        }
     }
 
     /// Begins a round of `readChange`, which covers all that has been written so far.

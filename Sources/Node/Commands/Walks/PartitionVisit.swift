@@ -40,6 +40,11 @@ public struct PartitionVisit {
         partition.pointee.coldBytes > 0 && !isInDraft ? partition.pointee.coldStore : nil
     }
 
+    /// Puts a cold key off, if the caller can wait for the tier. Returns whether it has.
+    func defers(_ name: ByteView, database: Int, to deferred: inout DeferredColdKeys) -> Bool {
+        !isInDraft && deferred.add(name, database: database, in: partition)
+    }
+
     func markDraftedKeysDirty() { partition.pointee.markDraftedKeysDirty(&context.pointee) }
 
     public func unstableStamps(ofAllReplicas: Bool) -> [Stamp] {

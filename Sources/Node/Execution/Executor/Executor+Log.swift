@@ -12,16 +12,16 @@ import A2PeerWire
 extension Executor {
     /// A body too large for the ring is stored outside it. `owned` has the same bytes as the body, and saves
     /// copying them while a partition is locked.
-    func enter(_ kind: Backlog.Kind, _ head: ByteView, _ body: ByteView, owned: LogBody? = nil) {
+    func enter(_ kind: Backlog.Kind, _ head: ByteView, _ body: ByteView, owned: LargeBody? = nil) {
         guard node.backlog.log != nil else { return }
         context.pointee.logEntriesWritten &+= 1
         if head.count + body.count <= min(node.backlog.frameBytesMax, 1 << 20) {
             return node.backlog.append(head, body, kind)
         }
-        node.backlog.append(head, beside: (owned ?? LogBody(body)).take(), kind)
+        node.backlog.append(head, beside: owned ?? LargeBody(copying: body), kind)
     }
 
-    func enterState(_ partition: Int, _ flags: LogStateFlags, _ state: ByteView, owned: LogBody? = nil) {
+    func enterState(_ partition: Int, _ flags: LogStateFlags, _ state: ByteView, owned: LargeBody? = nil) {
         var head = ByteBuffer(capacity: 8)
         head.append(partition: partition)
         head.append(flags.rawValue)
@@ -52,19 +52,10 @@ extension Executor {
     }
 }
 
-/// An entry's body, which the log can take over.
-final class LogBody {
-    private var bytes: ByteBuffer
-
-    init(_ view: ByteView) {
-        bytes = ByteBuffer(capacity: view.count)
+extension LargeBody {
+    convenience init(copying view: ByteView) {
+        var bytes = ByteBuffer(capacity: view.count)
         bytes.append(view)
+        self.init(bytes)
     }
-
-    init(owning bytes: consuming ByteBuffer) { self.bytes = bytes }
-
-    /// Valid until `take`.
-    var view: ByteView { bytes.view }
-
-    func take() -> ByteBuffer { exchange(&bytes, with: ByteBuffer()) }
 }

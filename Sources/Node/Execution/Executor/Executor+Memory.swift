@@ -1,4 +1,4 @@
-/// maxmemory: client writes are limited, but peers' frames always apply, and upkeep evicts for them.
+/// maxmemory: client writes are limited, and upkeep evicts for the frames of peers.
 ///
 /// A tier is filled first. Then expired keys are removed, under every policy. An eviction is an ordinary delete with
 /// its own frame.
@@ -95,6 +95,21 @@ extension Executor {
         }
         evictions.endBackgroundRound(hasFreedMemory: freedBytes > 0)
         return freedBytes > 0
+    }
+
+    /// Upkeep has only a part of a loop's time, so the thread that merges evicts too once the process is full.
+    @inline(never)
+    public mutating func evictForPeers() {
+        guard node.memory.evictionPolicy != .noEviction, takesWrites, !node.memory.canSpill else { return }
+        let former = exchange(&reserved, with: reserved.union(node.parked.partitions))
+        defer { reserved = former }
+        // While a member is away, some deletions free nothing.
+        var futileCount = 0
+        while node.memory.isFullOfMerges, futileCount < 16 {
+            probe("the thread of the peers evicts")
+            futileCount = (evictOne() ?? 0) > 0 ? 0 : futileCount + 1
+        }
+        node.memory.noteEviction(hasFailed: futileCount == 16)
     }
 
     /// Returns whether the write may go ahead: there is room now, or more expired keys for the next write to remove.

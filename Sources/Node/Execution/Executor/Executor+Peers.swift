@@ -82,7 +82,7 @@ extension Executor {
         _ header: FrameHeader, records: ByteView, bytes: ByteView, staged: StagedFrame
     ) -> MergeOutcome? {
         node.backlog.log?.reserve(header.stamp)
-        let copy = node.backlog.log == nil ? nil : LogBody(bytes)
+        let copy = node.backlog.log == nil ? nil : LargeBody(copying: bytes)
         guard acquireUnlessParked(header.partition) else { return nil }
         context.pointee.stagedFrame = staged
         defer { context.pointee.stagedFrame = nil }
@@ -96,7 +96,7 @@ extension Executor {
     }
 
     private mutating func mergeAndRelease(
-        _ header: FrameHeader, records: ByteView, bytes: ByteView, copy: LogBody? = nil
+        _ header: FrameHeader, records: ByteView, bytes: ByteView, copy: LargeBody? = nil
     ) -> MergeOutcome {
         let outcome = partitions[header.partition].pointee.receive(
             stamp: header.stamp, prev: header.prev, cut: header.cut, dependencies: header.dependencies,

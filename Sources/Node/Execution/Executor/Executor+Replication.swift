@@ -4,6 +4,7 @@ import A2Base
 import A2Commands
 import A2Keyspace
 import A2NodeState
+import A2Options
 
 extension Executor {
     public func versions(_ partition: Int) -> VersionVector {
@@ -110,12 +111,11 @@ extension Executor {
         slice(of: partition) { StagedBase(for: partitions[partition], context.pointee) }
     }
 
-    /// Joins a peer's state into the partition. The log takes the buffer over. `staged` has loaded the same state.
+    /// Joins a peer's state into the partition. `staged` has loaded the same state.
     public mutating func join(
-        _ partition: Int, state bytes: consuming ByteBuffer, staged: StagedBase? = nil, limit: Stamp,
+        _ partition: Int, state body: LargeBody, staged: StagedBase? = nil, limit: Stamp,
         adoptsOwnWrites: Bool
     ) -> StateJoinOutcome {
-        let body = LogBody(owning: bytes)
         defer { withExtendedLifetime(body) {} }
         let state = body.view
         // A join reads the whole state and examines every local cell.
@@ -129,11 +129,14 @@ extension Executor {
         // A loading node has no clients to protect, and an incremental join takes longer.
         let walk =
             takesLong && !adoptsOwnWrites && hasClients
-            ? JoinWalk(state, for: partitions[partition], largeCellsMin: isRehearsal ? 1 : Self.sliceCellsMax) : nil
+            ? JoinWalk(
+                state, for: partitions[partition], largeCellsMin: isRehearsal ? 1 : Self.sliceCellsMax,
+                readAheadBytesMax: node.memory.share(of: .readAhead)) : nil
         var fetches = hasColdKeys ? [fetchColdValues(forJoinOf: partition)] : []
         defer {
             fetches.removeAll()
             spillIfPressed()
+            if node.memory.isFullOfMerges { evictForPeers() }
         }
         if let walk {
             if walk.latestStamp > limit { return .ahead(walk.latestStamp) }
@@ -170,7 +173,7 @@ extension Executor {
     }
 
     private mutating func joinReserved(
-        partition: Int, walk: JoinWalk?, staged: StagedBase?, body: LogBody, limit: Stamp, adoptsOwnWrites: Bool
+        partition: Int, walk: JoinWalk?, staged: StagedBase?, body: LargeBody, limit: Stamp, adoptsOwnWrites: Bool
     ) -> StateJoinOutcome {
         let state = body.view
         locking.acquire(partition)

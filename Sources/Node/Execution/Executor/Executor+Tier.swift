@@ -3,6 +3,7 @@ import A2Base
 import A2Commands
 import A2Keyspace
 import A2NodeState
+import A2Options
 import A2PeerWire
 
 extension Executor {
@@ -55,7 +56,7 @@ extension Executor {
     /// Waits for the cold values that a peer's frames change.
     @inline(never)
     public func fetchColdValues(forFrames frames: ByteView) -> ColdFetch? {
-        node.memory.tier?.fetch(forFrames: frames) { index, body in
+        node.memory.tier?.fetch(forFrames: frames, bytesMax: node.memory.share(of: .readAhead)) { index, body in
             guard acquireUnlessParked(index) else { return }
             body(partitions[index])
             locking.release(index)
@@ -65,7 +66,7 @@ extension Executor {
     /// Waits for the cold values that any join of a state into the partition reads.
     func fetchColdValues(forJoinOf partition: Int) -> ColdFetch? {
         guard let store = node.memory.tier else { return nil }
-        var prefetch = JoinPrefetch()
+        var prefetch = JoinPrefetch(bytesMax: node.memory.share(of: .readAhead))
         while !slice(of: partition, { prefetch.step(in: partitions[partition], bucketsMax: 1024) }) {}
         return store.fetch(prefetch.request)
     }
@@ -75,9 +76,10 @@ extension ColdStore {
     /// Waits for the cold values that frames change. The frames may be malformed or incomplete. `lend` calls its
     /// closure with the partition of that index, locked, unless the partition is unavailable.
     @inline(never)
-    func fetch(forFrames frames: ByteView, lend: (Int, (UnsafeMutablePointer<Partition>) -> Void) -> Void) -> ColdFetch?
-    {
-        var request = ColdRequest(bytesMax: 64 << 20)
+    func fetch(
+        forFrames frames: ByteView, bytesMax: Int, lend: (Int, (UnsafeMutablePointer<Partition>) -> Void) -> Void
+    ) -> ColdFetch? {
+        var request = ColdRequest(bytesMax: bytesMax)
         var rest = frames
         while let frame = FrameCodec.peek(rest) {
             rest = rest.dropFirst(frame.byteCount)

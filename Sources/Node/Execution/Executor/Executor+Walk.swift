@@ -56,6 +56,9 @@ extension Executor {
         let indexes = maintainIndexes(index, bucketsMax: bucketsMax)
         let compacts = !sweeps && partitions[index].pointee.compact(stepsMax: bucketsMax)
         node.memory.report(partitions[index])
+        if node.memory.hasTier, !node.memory.isAbove(.upkeep) {
+            SpillSampler.measure(partitions[index], context.pointee)
+        }
         node.memory.reportArena(partitions[index])
         if case let count = exchange(&partitions[index].pointee.claims.uncheckedCount, with: 0), count > 0 {
             node.health.conflicts.noteUnchecked(count, now: node.process.steadyMilliseconds())

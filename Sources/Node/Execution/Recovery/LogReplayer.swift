@@ -7,6 +7,7 @@ import A2Base
 import A2Commands
 import A2Keyspace
 import A2NodeState
+import A2Options
 import A2PeerWire
 
 /// Why replay failed: the log is corrupt in a way that checksums do not detect, or belongs to another node.
@@ -120,9 +121,8 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         var loader = StateLoader(into: partition)
         let isRead = read { chunk in
             guard (try? loader.load(chunk, context)) != nil else { return false }
-            guard node.memory.hasTier else { return true }
             loader.closeCollections()
-            spill(after: index)
+            if node.memory.hasTier { spill(after: index) }
             return true
         }
         guard isRead, loader.hasWrites, (try? loader.finish(context)) != nil else {
@@ -142,6 +142,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     private mutating func finishState(of index: Int) {
         if node.memory.hasTier { spill(after: index) }
         let partition = partitions[index]
+        node.memory.report(partition)
         for _ in 0..<Self.compactionPassesMax {
             guard partition.pointee.compact(stepsMax: Self.framesBetweenSettling) else { return }
             while partition.pointee.compact(stepsMax: Self.framesBetweenSettling) {}
@@ -193,7 +194,8 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
 
     @inline(__always)
     private mutating func replayFrames(_ frames: ByteView) throws(ReplayFailure) {
-        let fetch = node.memory.tier?.fetch(forFrames: frames) { index, body in
+        let fetch = node.memory.tier?.fetch(forFrames: frames, bytesMax: node.memory.share(of: .readAhead)) {
+            index, body in
             if isOwn(index) { body(partitions[index]) }
         }
         defer { withExtendedLifetime(fetch) {} }
@@ -231,6 +233,35 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
             // No loop runs yet, and the log of a cache may replace all its data.
             _ = partitions[index].pointee.freeAbandoned(bucketsMax: Self.framesBetweenSettling)
             _ = partitions[index].pointee.compact(stepsMax: Self.framesBetweenSettling)
+            node.memory.report(partitions[index])
+        }
+    }
+
+    /// Frees what the running node had freed at this point of its log. Expiry writes no frame, so without it the replay of
+    /// a cache needs more memory than the cache did. Nil frees no expired key.
+    public mutating func makeRoom(expiringUpTo unixMilliseconds: Int64?) {
+        settle()
+        if let unixMilliseconds {
+            let now = exchange(&context.pointee.nowMilliseconds, with: unixMilliseconds)
+            let followed = context.pointee.audience.followedDatabases
+            context.pointee.audience.followedDatabases = 0
+            forEachOwn { index in
+                partitions[index].pointee.endSweepPause()
+                while partitions[index].pointee.sweepExpired(bucketsMax: Self.framesBetweenSettling, &context.pointee) {
+                }
+            }
+            context.pointee.announcements.removeAll()
+            context.pointee.audience.followedDatabases = followed
+            context.pointee.nowMilliseconds = now
+        }
+        forEachOwn { partitions[$0].returnSpilledMemory() }
+        reportMemory()
+    }
+
+    private func reportMemory() {
+        forEachOwn { index in
+            node.memory.report(partitions[index])
+            node.memory.reportArena(partitions[index])
         }
     }
 

@@ -60,10 +60,14 @@ public final class ChangeFeed: Sendable {
     private let state = Guarded(State())
     public let isWanted: @Sendable (WaitedKey) -> Bool
 
-    public init(of isWanted: @escaping @Sendable (WaitedKey) -> Bool = { _ in true }) { self.isWanted = isWanted }
+    private let bytesMax: Int
+
+    public init(bytesMax: Int = 256 << 20, of isWanted: @escaping @Sendable (WaitedKey) -> Bool = { _ in true }) {
+        self.bytesMax = bytesMax
+        self.isWanted = isWanted
+    }
 
     fileprivate static let overheadBytes = 80
-    private static let bytesMax = 256 << 20
 
     /// Why the changes are no longer complete, so that the replica needs a new dump.
     public var breakReason: String? { state.withLock { $0.breakReason } }
@@ -84,7 +88,7 @@ public final class ChangeFeed: Sendable {
                 state.bytes += key.name.count + Self.overheadBytes
                 state.report.pendingKeys += 1
             }
-            if state.bytes > Self.bytesMax { Self.breakOff(&state, "it has fallen too far behind") }
+            if state.bytes > bytesMax { Self.breakOff(&state, "it has fallen too far behind") }
         }
     }
 
@@ -125,10 +129,10 @@ public final class RedisReplicas: Sendable {
     public var reports: [ReplicaReport] { feeds.withLock { $0 }.filter(\.isOfReplica).map(\.feed.report) }
 
     /// Nil if there are too many.
-    public func add() -> ChangeFeed? {
+    public func add(bytesMax: Int = 256 << 20) -> ChangeFeed? {
         feeds.withLock { feeds in
             guard feeds.count(where: \.isOfReplica) < Self.countMax else { return nil }
-            let feed = ChangeFeed()
+            let feed = ChangeFeed(bytesMax: bytesMax)
             feeds.append((feed, true))
             audience[.changeFeeds] = true
             return feed

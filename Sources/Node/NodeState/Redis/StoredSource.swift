@@ -1,6 +1,7 @@
 /// The Redis server that a cluster follows, stored as strings in a system database, so that every node knows of it
 /// and the position is logged together with the writes that it counts.
 import A2Base
+import A2CIntrinsics
 import A2Keyspace
 import Synchronization
 
@@ -67,6 +68,11 @@ public struct StoredSource {
     private static let switchedCountMax = 64
 
     public static func hasKey(_ name: ByteView) -> Bool { name.raw.starts(with: orderName.raw) || name == positionName }
+
+    /// False if a node that has written these frames or this state cannot have been following a Redis server.
+    public static func hasPosition(in bytes: ByteView) -> Bool {
+        a2_memory_search(bytes.start, bytes.count, positionName.start, positionName.count) != nil
+    }
 
     public init(_ partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>) {
         self.partition = partition

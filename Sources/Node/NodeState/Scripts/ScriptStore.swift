@@ -84,7 +84,7 @@ public final class ScriptStore: Sendable {
         busyThreshold.store(Int64(min(onLoop, 1 << 40)), ordering: .relaxed)
         loopTicksMax.store(rate.ticks(microseconds: min(max(onLoop, 1), 50) * 1000), ordering: .relaxed)
         ticksMax.store(inTotal == 0 ? .max : rate.ticks(microseconds: inTotal * 1000), ordering: .relaxed)
-        luaBytesMax.store(settings.flag(.scripts) ? settings.memoryShares.scriptBytesMax : 0, ordering: .relaxed)
+        luaBytesMax.store(settings.flag(.scripts) ? settings.memoryShares.bytes(for: .scripts) : 0, ordering: .relaxed)
     }
 
     /// The memory limit for the Lua state of one thread; nil where scripts are turned off.

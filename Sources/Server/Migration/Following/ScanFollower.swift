@@ -6,6 +6,7 @@ import A2Base
 import A2CRDT
 import A2NodeState
 import A2OS
+import A2Options
 import A2RDB
 import A2RESP
 import A2RESPClient
@@ -20,7 +21,6 @@ final class ScanFollower {
     private var streams: Set<WaitedKey> = []
     private var reportedEvictions: Int64 = 0
 
-    private static let changedBytesMax = 512 << 20
     private static let roundPauseMilliseconds = 20
 
     private struct Counters {
@@ -105,7 +105,9 @@ final class ScanFollower {
                 changedBytes += event.key.count + 64
             }
         }
-        if changedBytes > Self.changedBytesMax { throw .link("the source changes keys faster than they are copied") }
+        if changedBytes > run.host.node.memory.share(of: .changedKeys) {
+            throw .link("the source changes keys faster than they are copied")
+        }
     }
 
     private func isMigrated(_ database: Int) -> Bool { run.order.databases.target(of: database) != nil }

@@ -172,8 +172,12 @@ final class ShardFollower {
             throw .link("the stream of \(link.endpoint) is damaged after offset \(link.appliedOffset)")
         }
         if batch.entries.isEmpty {
-            guard link.input.count < CommandBatch.transactionBytesMax else {
-                throw .stop("a transaction after offset \(link.appliedOffset) exceeds 1 GB. \(FollowFailure.remedy)")
+            guard
+                link.input.count < min(CommandBatch.transactionBytesMax, RequestMemory(run.host.node).temporaryBytesMax)
+            else {
+                throw .stop(
+                    "a transaction after offset \(link.appliedOffset) does not fit into memory. \(FollowFailure.remedy)"
+                )
             }
             link.input.shrink(to: 1 << 20)
             return try link.awaitInput()

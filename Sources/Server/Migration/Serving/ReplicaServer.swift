@@ -35,7 +35,9 @@ public final class ReplicaServer {
     ) {
         let link = ReplicaLink(socket, tls, client)
         let address = client.address
-        guard let feed = host.node.listeners.replicas.add() else { return }
+        guard let feed = host.node.listeners.replicas.add(bytesMax: host.node.memory.share(of: .changedKeys)) else {
+            return
+        }
         let hostName = address.prefix(upTo: address.lastIndex(of: ":") ?? address.endIndex)
         feed.update {
             $0.host = hostName.filter { !"[]".contains($0) }

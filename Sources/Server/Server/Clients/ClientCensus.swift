@@ -18,12 +18,17 @@ struct ClientCensus {
 
     private static let ticksPerRound = 10
 
-    /// Measures the next connections, and publishes the counters at the end of a round.
-    mutating func step(_ connections: ConnectionTable, _ counters: LoopCounters, _ waits: WaitMeter, countsHosts: Bool)
-    {
+    /// Measures the next connections, and publishes the counters at the end of a round. Idle ones give their buffers back.
+    mutating func step(
+        _ connections: ConnectionTable, _ counters: LoopCounters, _ waits: WaitMeter, countsHosts: Bool,
+        idleBeforeMilliseconds: Int64
+    ) {
         let end = min(nextSlot + connections.slots.count / Self.ticksPerRound + 1, connections.slots.count)
         while nextSlot < end {
             if let connection = connections[nextSlot] {
+                if connection.pointee.lastActiveMilliseconds < idleBeforeMilliseconds {
+                    connection.pointee.query.shrink(to: 16)
+                }
                 bytes += connection.pointee.memoryBytes
                 if let wait = waits.wait(of: connection) { oldestWait = wait.merged(with: oldestWait) }
                 if countsHosts { hosts.add(Array(connection.session.pointee.host)) }

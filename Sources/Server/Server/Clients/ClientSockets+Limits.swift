@@ -121,14 +121,17 @@ extension ClientSockets {
     /// Each client may have one large reply, so their sum is limited here. The other loops see to their own clients.
     @inline(never)
     private func closeSlowestReader() {
-        let readers = connections.slots.lazy.compactMap { $0 }.filter { $0.pointee.countedBytes > 0 }
-        // The memory may be that of unfinished requests, or of another loop's clients.
-        guard readers.reduce(0, { $0 + $1.pointee.unsentBytes }) > RequestMemory.bytesMin,
-            let largest = readers.max(by: { $0.pointee.unsentBytes < $1.pointee.unsentBytes }),
+        // The memory may be that of unfinished requests, or of another loop's clients. A buffer counts in full, although
+        // the kernel may have taken most of it.
+        let readers = connections.slots.lazy.compactMap { $0 }.filter {
+            $0.pointee.unsentBytes > 0 && !self.scheduler.isClosing($0)
+        }
+        guard readers.reduce(0, { $0 + $1.pointee.countedBytes }) > RequestMemory.bytesMin / shared.counters.count,
+            let largest = readers.max(by: { $0.pointee.countedBytes < $1.pointee.countedBytes }),
             largest.pointee.countedBytes < node.memory.clientBytes.load(ordering: .relaxed)
         else { return }
         warnings.noteClosed(
-            largest, "the unread replies of all clients need too much memory", bytes: largest.pointee.unsentBytes,
+            largest, "the unread replies of all clients need too much memory", bytes: largest.pointee.countedBytes,
             limit: .maxmemory)
         scheduler.closeLater(largest)
     }

@@ -132,7 +132,10 @@ extension ClientSockets {
             noteSent(bytes: sent, to: connection)
             total += sent
             // Make a fast reader of a large reply yield to others. Remember it, as the socket will not report again.
-            if total >= Self.turnBytesMax, output.pointee.hasOutput {
+            // While memory is short, it is more urgent to learn whether the client reads.
+            if total >= Self.turnBytesMax, output.pointee.hasOutput,
+                total >= 32 * Self.turnBytesMax || !node.memory.areClientsOverLimit
+            {
                 scheduler.continueSending(connection)
                 return
             }

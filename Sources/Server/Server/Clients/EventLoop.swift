@@ -44,6 +44,8 @@ final class EventLoop {
     var caches: ClientCaches
     /// The log or the tier cannot accept this turn's writes, or they are throttled.
     var holdsWrites = false
+    /// Writes are held for no other reason, so eviction goes on.
+    private var awaitsOnlyMemory = false
     let hasTier: Bool
     /// The end of the pause of `WriteThrottle` that this loop has seen.
     private var throttledUntilMilliseconds = Int64.max
@@ -143,7 +145,7 @@ final class EventLoop {
             if !sockets.logins.isEmpty { sockets.closeExcessLogins() }
             if !scheduler.closing.isEmpty { finishClosing() }
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
-            if upkeep.isBehind { upkeep.runSlice(&executor, mayEvict: takesWrites) }
+            if upkeep.isBehind { upkeep.runSlice(&executor, mayEvict: mayEvict) }
             ringForListeners()
             guard scheduler.isStopping else { continue }
             announceEndOfForwarding()
@@ -175,16 +177,23 @@ final class EventLoop {
         let until = node.cluster.throttledUntilMilliseconds.load(ordering: .relaxed)
         holdsWrites = until > steadyMilliseconds
         if holdsWrites { throttledUntilMilliseconds = until }
-        guard let log = shared.log else { return }
-        if hasTier, node.memory.awaitsTier || node.memory.awaitsSettling { holdsWrites = true }
-        sockets.syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed)
-        if log.mustHold(node.backlog, nowMilliseconds: executor.context.pointee.nowMilliseconds) { holdsWrites = true }
+        if let log = shared.log {
+            if hasTier, node.memory.awaitsTier || node.memory.awaitsSettling { holdsWrites = true }
+            sockets.syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed)
+            if log.mustHold(node.backlog, nowMilliseconds: executor.context.pointee.nowMilliseconds) {
+                holdsWrites = true
+            }
+        }
+        awaitsOnlyMemory = !holdsWrites && node.memory.isPressed.load(ordering: .relaxed)
+        if awaitsOnlyMemory { holdsWrites = true }
     }
+
+    private var mayEvict: Bool { takesWrites || awaitsOnlyMemory && shared.pause(steadyMilliseconds) == .off }
 
     /// Why a command was not admitted at once.
     var causeOfHold: WaitCause {
         if shared.pause(steadyMilliseconds) != .off { return .pause }
-        if holdsWrites { return throttledUntilMilliseconds == .max ? .disk : .throttle }
+        if holdsWrites { return throttledUntilMilliseconds == .max && !awaitsOnlyMemory ? .disk : .throttle }
         return reservations.isEmpty ? .held : .script
     }
 
@@ -268,17 +277,18 @@ final class EventLoop {
         for connection in unsent.compactMap({ connections[$0] }) { scheduler.schedule(connection) }
     }
 
-    /// Executes the complete requests on every ready connection.
+    /// Executes the complete requests on every ready connection. If their replies take too much memory, it sends those first.
     @inline(__always)
     func executeReady() {
         scheduler.takeReady { slot in
-            guard let connection = connections[slot] else { return }
+            guard let connection = connections[slot] else { return true }
             connection.pointee.isReady = false
             if connection.pointee.isAwaitingSync {
                 connection.pointee.runsOnceSent = true
             } else {
                 execute(connection)
             }
+            return connection.pointee.countedBytes == 0 || !node.memory.areClientsOverLimit
         }
     }
 

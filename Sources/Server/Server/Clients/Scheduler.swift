@@ -96,15 +96,17 @@ final class Scheduler {
         closing.append(connection.slot)
     }
 
+    func isClosing(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool { closing.contains(connection.slot) }
+
     // MARK: Taking work
 
-    /// Includes the slots that `execute` makes ready.
+    /// Includes the slots that `execute` makes ready. Once it returns false, the rest is left for later.
     @inline(__always)
-    func takeReady(_ execute: (Int) -> Void) {
+    func takeReady(_ execute: (Int) -> Bool) {
         var position = 0
         while position < ready.count {
-            execute(ready[position])
             position += 1
+            guard execute(ready[position - 1]) else { return ready.removeFirst(position) }
         }
         ready.removeAll(keepingCapacity: true)
     }

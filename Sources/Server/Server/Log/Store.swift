@@ -145,11 +145,12 @@ final class Store: Sendable {
     // MARK: Loading
 
     /// Loads the node's data into the partitions, and prepares the log for writing.
-    func load(into shared: ProcessState) throws(StoreFailure) -> RecoveredState {
+    func load(into shared: ProcessState, progress: LoadProgress = LoadProgress()) throws(StoreFailure) -> RecoveredState
+    {
         let settings = shared.node.settings
         // With a tier this can take many minutes, in which the log would otherwise be empty.
         if settings.hasTier, !directory.value.isNew {
-            logger.notice("reading the snapshot and the log into the tier; clients can connect afterwards")
+            logger.notice("reading the snapshot and the log into the tier; clients get LOADING until then")
         }
         let found: (start: StartingPoint, log: RecoveredLog)
         do throws(StorageError) {
@@ -159,7 +160,7 @@ final class Store: Sendable {
         }
         let origin = try origin(of: found.start)
         let loader = StoreLoader(
-            node: shared.node, snapshot: found.start.snapshot, log: found.log,
+            node: shared.node, progress: progress, snapshot: found.start.snapshot, log: found.log,
             start: found.start.from, origin: origin, replica: replica,
             leaseMilliseconds: ServerFaults.ignoresLease.isInjected ? 0 : Int64(identity.leaseUnixMilliseconds))
         let load = try loader.load(threads: Thread.coreCount, nowMilliseconds: SystemClock.wallMilliseconds)

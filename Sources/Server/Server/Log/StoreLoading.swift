@@ -16,8 +16,17 @@ struct StoreLoad: Sendable {
     var milliseconds: Int64 = 0
 }
 
+/// The bytes of the snapshot and the log that the threads have worked through.
+final class LoadProgress: Sendable {
+    fileprivate let doneBytes = Atomic<Int>(0)
+    fileprivate let totalBytes = Atomic<Int>(0)
+
+    var percent: Int { min(doneBytes.load(ordering: .relaxed) / (totalBytes.load(ordering: .relaxed) / 100 + 1), 99) }
+}
+
 struct StoreLoader {
     let node: Node
+    let progress: LoadProgress
     let snapshot: SnapshotReader?
     let log: RecoveredLog
     /// The log position at which replay starts.
@@ -29,6 +38,10 @@ struct StoreLoader {
 
     func load(threads count: Int, nowMilliseconds now: Int64) throws(StoreFailure) -> StoreLoad {
         let started = SystemClock.monotonicMilliseconds
+        let logEnd = max(log.segments.last?.end ?? 0, start)
+        let totalBytes = (snapshot?.byteCount ?? 0) + Int(logEnd - start)
+        progress.totalBytes.store(totalBytes, ordering: .relaxed)
+        let shareCount = min(count * passCount(forBytes: totalBytes), max(Slots.partitionCount, count))
         let results = Guarded<[Result<StoreLoad, StoreFailure>]>([])
         var threads: [Thread] = []
         for share in 0..<count {
@@ -38,7 +51,12 @@ struct StoreLoader {
                     try Thread.start(name: "a2-load-\(share)") {
                         let result: Result<StoreLoad, StoreFailure>
                         do throws(StoreFailure) {
-                            result = .success(try loader.loadShare(share, of: count, now))
+                            var load = StoreLoad()
+                            var room = Room(loader.node.settings.memoryShares, hasPasses: shareCount > count)
+                            for pass in stride(from: share, to: shareCount, by: count) {
+                                load.framesReplayed += try loader.loadShare(pass, of: shareCount, &room, now)
+                            }
+                            result = .success(load)
                         } catch {
                             result = .failure(error)
                         }
@@ -58,12 +76,20 @@ struct StoreLoader {
         return sum
     }
 
-    private func loadShare(_ share: Int, of count: Int, _ now: Int64) throws(StoreFailure) -> StoreLoad {
+    /// A replay holds unsettled history that the running node did not have all at once. Near the limit of memory, each
+    /// thread therefore finishes a few partitions before it begins the next. With a tier it spills instead.
+    private func passCount(forBytes bytes: Int) -> Int {
+        let bytesMax = workLimit(node.settings.memoryShares.processBytes / 16, small: 256 << 10)
+        return bytes > bytesMax && !node.memory.hasTier ? 8 : 1
+    }
+
+    /// - Returns: The number of frames that were replayed.
+    private func loadShare(_ share: Int, of count: Int, _ room: inout Room, _ now: Int64) throws(StoreFailure) -> Int {
         var replayer = LogReplayer<PartitionLocks>(
             node: node, share: share, of: count, countsOthers: origin?.countsOthers ?? false,
             nowMilliseconds: now)
         if let origin { replayer.hold(origin.holding) }
-        if let snapshot { try reload(snapshot, replayer: &replayer, share: share, count: count) }
+        if let snapshot { try reload(snapshot, replayer: &replayer, &room, share: share, count: count) }
         for segment in log.segments where segment.end > start {
             for batch in segment.batches where batch.end > start {
                 for entry in batch.entries {
@@ -73,18 +99,27 @@ struct StoreLoader {
                         throw .log(segment.segment.path, offset: batch.fileOffset, error)
                     }
                 }
+                progress.doneBytes.add(batch.content.count / count, ordering: .relaxed)
+                // A command that was logged later may have read its loop's clock before this.
+                try check(&room, afterBytes: batch.content.count, &replayer, at: batch.unixMilliseconds - 5000)
             }
         }
+        // A later pass could not free the memory of this one.
+        if room.hasPasses { makeRoom(&room, &replayer) }
         // A replica id is in the identity before any write under it, so one that is only in the log was never used.
         replayer.finish(as: replica, leaseMilliseconds: leaseMilliseconds)
-        return StoreLoad(framesReplayed: replayer.framesReplayed)
+        return replayer.framesReplayed
     }
 
     private func reload(
-        _ snapshot: SnapshotReader, replayer: inout LogReplayer<PartitionLocks>, share: Int, count: Int
+        _ snapshot: SnapshotReader, replayer: inout LogReplayer<PartitionLocks>, _ room: inout Room, share: Int,
+        count: Int
     ) throws(StoreFailure) {
         var state = ByteBuffer(capacity: 1 << 20)
         for partition in stride(from: share, to: Slots.partitionCount, by: count) {
+            try check(
+                &room, afterBytes: Room.checkedBytes, &replayer, at: snapshot.header.createdUnixMilliseconds - 5000)
+            defer { progress.doneBytes.add(snapshot.byteCount(ofPartition: partition), ordering: .relaxed) }
             let isLarge = snapshot.pieceCount(ofPartition: partition) > workLimit(16, small: 2)
             if isLarge, replayer.reload(partition, inChunks: { read(partition, of: snapshot, into: &state, $0) }) {
                 continue
@@ -125,6 +160,74 @@ struct StoreLoader {
     }
 }
 
+// MARK: A start near the limit of memory
+
+extension StoreLoader {
+    private struct Room {
+        let shares: MemoryShares
+        let hasPasses: Bool
+        var uncheckedBytes = 0
+        /// Making room walks the keys, so it is repeated only after some growth.
+        var thresholdBytes: Int
+        /// The running node had reached this time at the present point of the replay.
+        var unixMilliseconds: Int64 = 0
+        var hasFollowedRedis: Bool?
+
+        static var checkedBytes: Int { 1 << 20 }
+
+        init(_ shares: MemoryShares, hasPasses: Bool) {
+            self.shares = shares
+            self.hasPasses = hasPasses
+            thresholdBytes = shares.residentBytesMax
+        }
+    }
+
+    /// Frees memory if the process is near its limit, and fails if that does not help. A start never waits for memory.
+    private func check(
+        _ room: inout Room, afterBytes bytes: Int, _ replayer: inout LogReplayer<PartitionLocks>,
+        at unixMilliseconds: Int64
+    ) throws(StoreFailure) {
+        room.unixMilliseconds = unixMilliseconds
+        room.uncheckedBytes += bytes
+        guard room.uncheckedBytes >= Room.checkedBytes else { return }
+        room.uncheckedBytes = 0
+        guard ProcessFacts.residentBytes > room.thresholdBytes else { return }
+        makeRoom(&room, &replayer)
+        let stepBytes = (room.shares.processBytes - room.shares.residentBytesMax) / 4
+        // The other threads make room too.
+        for _ in 0..<250 {
+            RawFile.releaseAllPages()
+            node.process.releaseMemory()
+            let residentBytes = ProcessFacts.residentBytes
+            room.thresholdBytes = max(residentBytes + stepBytes / 2, room.shares.residentBytesMax)
+            if residentBytes < room.shares.processBytes - stepBytes { return }
+            MachineFacts.pause(milliseconds: 20)
+        }
+        let dataBytes = node.memory.dataBytes / max(progress.percent, 1) * 100
+        throw .tooLarge(
+            limitBytes: room.shares.processBytes, percent: progress.percent,
+            neededBytes: max(MemoryShares.limitBytes(forData: dataBytes), room.shares.processBytes / 8 * 9))
+    }
+
+    private func makeRoom(_ room: inout Room, _ replayer: inout LogReplayer<PartitionLocks>) {
+        // A follower keeps expired keys, which its primary may still renew.
+        let keepsExpired = room.hasFollowedRedis ?? hasFollowedRedis
+        room.hasFollowedRedis = keepsExpired
+        replayer.makeRoom(expiringUpTo: keepsExpired ? nil : room.unixMilliseconds)
+    }
+
+    private var hasFollowedRedis: Bool {
+        var isFound = false
+        try? snapshot?.forEachPiece(ofPartition: StoredSource.partition) {
+            isFound = isFound || StoredSource.hasPosition(in: $0)
+        }
+        return isFound
+            || log.segments.contains { segment in
+                segment.end > start && segment.batches.contains { StoredSource.hasPosition(in: $0.content) }
+            }
+    }
+}
+
 /// Why a node cannot be recovered from its directory.
 enum StoreFailure: Error, CustomStringConvertible {
     case storage(StorageError)
@@ -132,6 +235,7 @@ enum StoreFailure: Error, CustomStringConvertible {
     case log(String, offset: Int, ReplayFailure)
     case snapshot(String, partition: Int, ReplayFailure)
     case otherNode(String)
+    case tooLarge(limitBytes: Int, percent: Int, neededBytes: Int)
     /// The process is stopping.
     case stopped
 
@@ -145,6 +249,9 @@ enum StoreFailure: Error, CustomStringConvertible {
         case .snapshot(let path, let partition, let failure):
             "\(path): partition \(partition) contains \(failure). Check the whole file with `a2 snapshot verify`"
         case .otherNode(let text): text
+        case .tooLarge(let limitBytes, let percent, let neededBytes):
+            "\(percent)% of the data fills the \(String(humanBytes: limitBytes)) that this process may use: give it "
+                + "about \(neededBytes >> 20)mb, by memory-limit and in its container, or set tier-dir"
         case .stopped: "the server is shutting down"
         }
     }
@@ -154,7 +261,7 @@ enum StoreFailure: Error, CustomStringConvertible {
         case .storage(let error): Self.exitStatus(error)
         case .system, .stopped: ExitStatus.negative
         case .log, .snapshot: ExitStatus.corruptData
-        case .otherNode: ExitStatus.configuration
+        case .otherNode, .tooLarge: ExitStatus.configuration
         }
     }
 

@@ -54,7 +54,7 @@ public struct PeerOptions: Sendable {
 
     init(_ settings: Settings) throws(SettingsError) {
         port = UInt16(settings.integer(.peerPort))
-        bufferBytes = settings.memoryShares.peerBufferBytes
+        bufferBytes = settings.memoryShares.bytes(for: .link)
         stabilityTimeoutSeconds = settings.integer(.stabilityTimeout)
         repairIntervalSeconds = settings.integer(.repairInterval)
         for text in settings.list(.peer) { seeds.append(try Self.address(text, .peer, settings)) }

@@ -47,9 +47,11 @@ extension PeerStack where Locking == PartitionLocks {
         if let incarnation { replication.incarnation = incarnation }
         // One message of frames has no work for more than 16 threads.
         let laneCount = min(shared.mailboxes.count, 16)
+        let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
+        shared.node.statistics.add(statistics)
         self.init(
             node: shared.node, locking: shared.locks, settings: replication,
-            statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
+            statistics: statistics,
             random: SeededRandom(seed: Entropy.seed),
             threads: laneCount > 1 ? MergeThreads(count: laneCount, run: WorkerPool(name: "a2-merge").run) : nil,
             recovered: recovered)

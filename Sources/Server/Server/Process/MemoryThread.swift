@@ -1,10 +1,11 @@
-/// The thread that faults memory in ahead of its use, and returns unused memory to the system.
+/// The thread that faults memory in ahead of its use, returns unused memory to the system, and measures `MemoryPressure`.
 ///
 /// The kernel takes milliseconds to zero a huge page on a virtual machine, or to unmap many pages. Both would stall a loop.
 import A2Backlog
 import A2Keyspace
 import A2NodeState
 import A2OS
+import A2Options
 import Synchronization
 
 final class MemoryThread: Sendable {
@@ -39,26 +40,39 @@ final class MemoryThread: Sendable {
         return base
     }
 
-    /// The thread runs for the life of the process.
-    func start(for node: Node) throws(SystemError) {
+    /// The thread runs for the life of the process. `onRoom` is called when writes need no longer wait for memory.
+    func start(for node: Node, onRoom: @escaping @Sendable () -> Void) throws(SystemError) {
         _ = try Thread.start(name: "a2-memory") { [self] in
-            do throws(SystemError) { try run(node) } catch {
+            do throws(SystemError) { try run(node, onRoom) } catch {
                 node.process.log(3, "unused memory cannot be returned to the system: \(error). Fix that, and restart")
             }
         }
     }
 
-    private func run(_ node: Node) throws(SystemError) {
+    private func run(_ node: Node, _ onRoom: () -> Void) throws(SystemError) {
         let poller = try Poller(capacity: 1)
         try poller.add(wakeUp.descriptor, token: 0, for: .read)
         var backlog = BacklogResidence()
         var heap = HeapTrimming()
+        var pressure = MemoryPressure()
+        var shares = node.settings.memoryShares
         var dueMilliseconds: Int64 = 0
+        var readingMilliseconds: Int64 = 0
         while true {
-            while spans.populateAhead() || tables.populateAhead() {}
+            while !pressure.holdsWrites, spans.populateAhead() || tables.populateAhead() {}
             let now = SystemClock.monotonicMilliseconds
+            if now >= readingMilliseconds {
+                let reading = read(node, shares, &heap)
+                let wasHolding = node.memory.isPressed.load(ordering: .relaxed)
+                pressure.note(reading, shares, nowMilliseconds: now)
+                node.adopt(pressure, residentBytes: reading.residentBytes, shares)
+                if wasHolding, !pressure.holdsWrites { onRoom() }
+                readingMilliseconds =
+                    now + Int64(MemoryPressure.pauseMilliseconds(residentBytes: reading.residentBytes, shares))
+            }
             if now >= dueMilliseconds {
                 dueMilliseconds = now + Self.intervalMilliseconds
+                shares = node.settings.memoryShares
                 spans.returnExcess()
                 tables.returnExcess()
                 backlog.step(node.backlog) { piece in
@@ -72,8 +86,32 @@ final class MemoryThread: Sendable {
                         - node.backlog.residentBytes
                 }
             }
-            if poller.wait(timeoutMilliseconds: Int(dueMilliseconds - now)) > 0 { wakeUp.clear() }
+            let pause = min(dueMilliseconds, readingMilliseconds) - now
+            if poller.wait(timeoutMilliseconds: Int(pause)) > 0 { wakeUp.clear() }
         }
+    }
+
+    /// Near the limit it first returns all that costs nothing but time.
+    private func read(_ node: Node, _ shares: MemoryShares, _ heap: inout HeapTrimming) -> MemoryPressure.Reading {
+        var reading = MemoryPressure.Reading()
+        reading.residentBytes = ProcessFacts.residentBytes
+        if reading.residentBytes > 2 * shares.residentBytesMax - shares.processBytes {
+            RawFile.releaseAllPages()
+            reading.residentBytes = ProcessFacts.residentBytes
+        }
+        if reading.residentBytes > shares.residentBytesMax {
+            purgeAll()
+            heap.hurry(now: { SystemClock.monotonicMilliseconds }) {
+                // A trim can take longer than the writers need for the rest of the memory.
+                node.memory.isPressed.store(true, ordering: .relaxed)
+                ProcessFacts.trimHeap()
+            }
+            reading.residentBytes = ProcessFacts.residentBytes
+        }
+        reading.usedBytes = node.memory.usedAndPeakBytes().used
+        // Compaction leaves an arena alone until a sixteenth of it is unused.
+        reading.reclaimableBytes = max(node.memory.arenas.unusedBytes - reading.usedBytes / 12, 0) + freeBytes
+        return reading
     }
 }
 
@@ -83,6 +121,14 @@ struct HeapTrimming {
     /// The least unaccounted memory since the last trim.
     private var baselineBytes = Int.max
     private var dueMilliseconds = Int64.min
+    private var hurriedMilliseconds = Int64.min
+
+    /// Trims for at most a fifth of the time.
+    mutating func hurry(now: () -> Int64, trim: () -> Void) {
+        guard case let start = now(), start >= hurriedMilliseconds else { return }
+        trim()
+        hurriedMilliseconds = now() + max(4 * (now() - start), 50)
+    }
 
     mutating func step(usedBytes: Int, nowMilliseconds: Int64, trim: () -> Void, unaccountedBytes: () -> Int) {
         guard nowMilliseconds >= dueMilliseconds else { return }

@@ -1,4 +1,5 @@
 /// The node's interface to the process: its identity, its resource readings, and the effects of CONFIG SET.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Keyspace
@@ -67,6 +68,7 @@ extension ProcessInterface {
                 partition.map { PartitionSet($0) }, at: shared.mailboxes,
                 patienceMilliseconds: partition == nil ? 0 : 20)
         }
+        makeSpool = { box.shared?.voting.host.directory.flatMap { try? Spool(SpoolFile(in: $0)) } }
         onConfigurationChange = { _, changed in box.adoptSettings(changed) }
         onSourceChange = {
             box.shared?.followerWakeUp.signal()
@@ -100,10 +102,7 @@ extension ProcessInterface {
             ProcessFacts.trimHeap()
             memory.purgeAll()
         }
-        log = { level, text in
-            let levels: [LogLevel] = [.debug, .info, .notice, .warning]
-            box.logger?.log(levels[level], text)
-        }
+        log = { level, text in box.logger?.log([.debug, .info, .notice, .warning][level], text) }
         useSystem()
     }
 
@@ -239,5 +238,13 @@ extension Settings {
             let shortage = memoryShares.shortage, shortage.isFatal
         else { return nil }
         return .refused(option.name, reason: shortage.text)
+    }
+}
+
+extension Spool {
+    fileprivate init(_ file: SpoolFile) {
+        self.init(
+            append: { (try? file.append($0)) != nil },
+            map: { file.map().map { LargeBody($0) { RawFile.unmap($0.start, length: $0.count) } } })
     }
 }

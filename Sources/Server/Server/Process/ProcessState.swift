@@ -85,6 +85,7 @@ final class ProcessState: Sendable {
         voting = try VotingControl(
             VotingControl.Host(
                 identity: { (node.id, node.settings.text(.region)) },
+                uncommittedBytesMax: { node.memory.share(of: .keyspace) },
                 electionMilliseconds: { node.cluster.keyspaces.electionMilliseconds },
                 scrubSeconds: { node.settings.integer(.scrubInterval) },
                 retention: { SnapshotRetention.current(node, diskUsedPercent: $0) },
@@ -125,8 +126,9 @@ final class ProcessState: Sendable {
         }
     }
 
-    /// The log or the tier is so far behind that nothing more is read from peers.
+    /// The log, the tier or the return of free memory is so far behind that nothing more is read from peers.
     var isLogBehind: Bool {
+        if node.memory.isPressed.load(ordering: .relaxed) { return true }
         guard let log else { return false }
         if log.isBehind(node.backlog) || node.memory.awaitsTier { return true }
         guard node.diskGate != nil else { return false }

@@ -123,11 +123,12 @@ final class Runtime {
             directory: settings.store?.path, stop: stop,
             logger: logger)
         box.fill(shared)
-        try memory.start(for: node)
-        try settings.tier?.start {
+        @Sendable func resume() {
             for mailbox in shared.mailboxes { mailbox.post(.resumePaused) }
             shared.peers.wakeUp.signal()
         }
+        try memory.start(for: node, onRoom: resume)
+        try settings.tier?.start(onRoom: resume)
         return shared
     }
 
@@ -152,7 +153,11 @@ final class Runtime {
         guard let store else { return }
         // Only the end of the log shows whether the cluster follows a Redis server.
         shared.node.listeners.audience.followedDatabases = .max
-        recovered = try store.load(into: shared)
+        let progress = LoadProgress()
+        let responder: LoadingResponder
+        do { responder = try LoadingResponder(listeners, shared, progress) } catch { throw .system(error) }
+        defer { responder.finish() }
+        recovered = try store.load(into: shared, progress: progress)
         MigrationHost(shared).adoptStoredSource()
     }
 

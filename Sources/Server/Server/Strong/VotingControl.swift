@@ -25,6 +25,7 @@ final class VotingControl: Sendable {
     struct Host: Sendable {
         /// This node's id and region. They are read when the threads start, after the node has joined its cluster.
         let identity: @Sendable () -> (node: UInt8, region: String)
+        let uncommittedBytesMax: @Sendable () -> Int
         let electionMilliseconds: @Sendable () -> Int64
         let scrubSeconds: @Sendable () -> Int
         let retention: @Sendable (_ diskUsedPercent: Int) -> (retention: SnapshotRetention, isCrowded: Bool)

@@ -28,6 +28,8 @@ final class VotingThread {
         listener = control.listener
         let (node, region) = control.host.identity()
         var settings = ConsensusSettings()
+        settings.uncommittedBytes = control.host.uncommittedBytesMax()
+        settings.windowBytes = min(settings.windowBytes, settings.uncommittedBytes / 4)
         let isDurable = control.host.directory != nil
         // Without a disk, the log is in memory.
         if !isDurable {

@@ -32,20 +32,54 @@ public struct MemoryShares: Sendable {
     /// The data together with the requests and replies that are under way.
     public var workingBytesMax: Int { processBytes - overheadBytes / 4 * 3 }
 
-    public var peerBufferBytes: Int { share(of: .peerBufferBytes, divisor: 16) }
-    public var scriptBytesMax: Int { share(of: .scriptMemoryMax, divisor: 6) }
+    /// Above this resident size, writes and merges wait. The rest is for what frees memory, for heartbeats and votes, and
+    /// for an administrator.
+    public var residentBytesMax: Int { processBytes - min(processBytes / 24 + 8 << 20, processBytes / 8) }
 
-    /// The default of the option shrinks in a small process.
-    private func share(of option: Option, divisor: Int) -> Int {
-        let bytes = settings.integer(option)
-        return settings.source(of: option) == .standard ? min(bytes, overheadBytes / divisor) : bytes
+    /// The large consumers of memory besides the data and the clients. Each waits, or gives up, at its share.
+    public enum Consumer: String, CaseIterable, Sendable {
+        /// The unsent output of one link, and the frames of all links that wait for a gap to be filled.
+        case link
+        case heldFrames = "held_frames"
+        /// A state that arrives on one link. A larger one goes to a temporary file.
+        case state
+        /// The cold values that one batch of frames or one join reads ahead.
+        case readAhead = "read_ahead"
+        /// The entries of one strong keyspace that are not committed.
+        case keyspace
+        /// The Lua interpreter of one thread.
+        case scripts
+        /// The names of the changed keys that one Redis replica, or one migration, has yet to copy.
+        case changedKeys = "changed_keys"
     }
+
+    /// The shares follow `maxmemory` too, so that one script cannot take a large machine from a small node.
+    public func bytes(for consumer: Consumer) -> Int {
+        let maxmemory = min(settings.integer(.maxmemory), 1 << 56)
+        let room = Self.fixedBytes + min(processBytes, maxmemory > 0 ? max(2 * maxmemory, 1 << 30) : .max) / 7
+        func share(of option: Option, divisor: Int) -> Int {
+            let bytes = settings.integer(option)
+            return settings.source(of: option) == .standard ? min(bytes, room / divisor) : bytes
+        }
+        return switch consumer {
+        case .link: share(of: .peerBufferBytes, divisor: 16)
+        case .heldFrames: min(max(maxmemory > 0 ? maxmemory / 32 : room / 8, 2 << 20), 128 << 20)
+        case .state: min(room / 16, 256 << 20)
+        case .readAhead: min(room / 8, 128 << 20)
+        case .keyspace: min(room / 8, 64 << 20)
+        case .scripts: share(of: .scriptMemoryMax, divisor: 6)
+        case .changedKeys: min(room / 4, 512 << 20)
+        }
+    }
+
+    /// The `memory-limit` that leaves room for this much data.
+    public static func limitBytes(forData bytes: Int) -> Int { (min(bytes, 1 << 56) / 32 * 33 + fixedBytes) / 6 * 7 }
 
     /// Set if `maxmemory` leaves too little room. That is fatal only if `memory-limit` is given.
     public var shortage: (text: String, isFatal: Bool)? {
         let maxmemory = settings.integer(.maxmemory)
         guard maxmemory > largestMaxmemoryBytes || isExplicit && largestMaxmemoryBytes == 0 else { return nil }
-        let neededBytes = (min(maxmemory, 1 << 56) / 32 * 33 + Self.fixedBytes) / 6 * 7
+        let neededBytes = Self.limitBytes(forData: maxmemory)
         let lower =
             largestMaxmemoryBytes >> 20 > 0 ? "set maxmemory to at most \(largestMaxmemoryBytes >> 20)mb, or " : ""
         return (

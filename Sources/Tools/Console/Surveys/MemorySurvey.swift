@@ -2,6 +2,7 @@
 ///
 /// SCAN goes in hash order, so the keys measured so far are a random sample. Only a full scan finds a rare huge key.
 import A2Base
+import A2RESPClient
 
 final class MemorySurvey: Survey {
     private struct Walk {
@@ -19,6 +20,7 @@ final class MemorySurvey: Survey {
     private var walks: [String: Walk] = [:]
     private let tree = PrefixTree()
     private var refusedCount = 0
+    private var budget: [String] = []
 
     init(address: String, database: Int = 0) {
         self.address = address
@@ -34,12 +36,17 @@ final class MemorySurvey: Survey {
         let walk = walks[node.address] ?? Walk()
         let usage = request("MEMORY USAGE")
         let scan = walk.cursor.map { [request("SCAN", $0) + request("COUNT 1000")] } ?? []
-        return (walks[node.address] == nil ? [request("DBSIZE")] : walk.keys.map { usage + [$0] }) + scan
+        return
+            (walks[node.address] == nil ? [request("DBSIZE"), request("INFO memory")] : walk.keys.map { usage + [$0] })
+            + scan
     }
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
         var walk = walks[node.address] ?? Walk()
-        if walks[node.address] == nil { walk.keyCount = try replies[0].checked().amount }
+        if walks[node.address] == nil {
+            walk.keyCount = try replies[0].checked().amount
+            budget = Self.budget(InfoText(replies[1].value.text ?? ""))
+        }
         for (key, reply) in zip(walk.keys, replies) where !reply.isNull {
             guard let error = reply.error else {
                 tree.add(key, bytes: reply.amount)
@@ -107,8 +114,22 @@ final class MemorySurvey: Survey {
                 "exact": .boolean(isExact), "keys": .integer(keyCount), "keys_measured": .integer(measured),
                 "bytes": .integer(bytes),
             ],
-            notes: refusedCount > 0
-                ? ["left out: \(ViewNumber.count(refusedCount, "key")) that the server refused to measure"] : [])
+            notes: budget
+                + (refusedCount > 0
+                    ? ["left out: \(ViewNumber.count(refusedCount, "key")) that the server refused to measure"] : []))
+    }
+
+    /// Empty for a server that is not a2.
+    private static func budget(_ info: InfoText) -> [String] {
+        guard let shares = info["a2_memory_shares"] else { return [] }
+        func size(_ field: String) -> String { ViewNumber.bytes(info.integer(field) ?? 0) }
+        let limits = shares.split(separator: ",").map { $0.split(separator: "=") }.map { pair in
+            "\(pair.first ?? "") \(ViewNumber.bytes(pair.last.flatMap { Int64($0) } ?? 0))"
+        }
+        return [
+            "process: \(size("used_memory_rss")) of \(size("a2_memory_limit")), of which \(size("a2_memory_unaccounted")) is code and buffers",
+            "shares: " + limits.joined(separator: ", "),
+        ]
     }
 
     private static let columns = [

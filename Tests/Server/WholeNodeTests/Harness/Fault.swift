@@ -27,6 +27,8 @@ enum Fault: CaseIterable, Sendable {
     case stalledDisk, slowDisk, fullDisk
     /// The limit of the process is so low that the node takes no data from its peers.
     case tightMemory
+    /// Buffers take the process to its limit of memory, so that writes and merges wait.
+    case memoryPressure
     /// A clock is wrong by seconds, a day ahead, or an hour behind.
     case clockStep, clockLeap, clockBehind
     /// See `SimulatedCluster+Operations`.
@@ -103,6 +105,7 @@ extension SimulatedCluster {
         case .brokenLink, .resetConnections, .slowLink, .lossyLink, .narrowLink, .lateMessages:
             disturbLink(of: node, with: fault, milliseconds: milliseconds)
         case .tightMemory: tightenMemory(of: node, milliseconds: milliseconds)
+        case .memoryPressure: pressMemory(of: node, milliseconds: milliseconds)
         case .undialable: banDials(to: node, milliseconds: milliseconds)
         case .stalledDisk, .slowDisk, .fullDisk, .clockStep, .clockLeap, .clockBehind:
             disturbMachine(of: node, with: fault, milliseconds: milliseconds)
@@ -212,13 +215,21 @@ extension SimulatedCluster {
         if nowMilliseconds <= node.misdatedUntilMilliseconds {
             guarantees.misdatedCrashMilliseconds.append(nowMilliseconds)
         }
-        if layout.fsync != "always" { guarantees.lossMilliseconds.append(nowMilliseconds) }
+        guard layout.fsync != "always" else { return }
+        guarantees.lossMilliseconds.append(nowMilliseconds)
+        // A paused process syncs nothing.
+        if let pause = node.latestPause, pause.upperBound > nowMilliseconds - Guarantees.lossMillisecondsMax {
+            guarantees.lossMilliseconds.append(pause.lowerBound)
+        }
     }
 
     func pause(_ node: SimulatedNode, meanwhile: () -> Void) {
         disturbing(.singleNode, stopped: [node]) {
             node.process?.setPaused(true)
+            let start = nowMilliseconds
+            node.latestPause = start...Int64.max
             meanwhile()
+            node.latestPause = start...nowMilliseconds
             node.process?.setPaused(false)
         }
     }
@@ -317,6 +328,19 @@ extension SimulatedCluster {
 
     func isolate(_ node: SimulatedNode, meanwhile: () -> Void) {
         disturbing(.singleNode, isolated: [node]) { cutting(paths(node), meanwhile) }
+    }
+
+    /// The memory creeps up, which makes the node wait again and again.
+    func pressMemory(of node: SimulatedNode, milliseconds: Int) {
+        disturbing(.singleNode, isolated: [node]) {
+            let limitBytes = Int(info(node, "memory").integer("a2_memory_limit") ?? 0)
+            for step in 0...milliseconds / 1500 {
+                node.process?.residentBytes = limitBytes - limitBytes / 40 + min(step, 3) * limitBytes / 200
+                pass(milliseconds: min(milliseconds, 1500))
+            }
+            node.process?.residentBytes = 0
+            pass(milliseconds: 300)
+        }
     }
 
     private func tightenMemory(of node: SimulatedNode, milliseconds: Int) {

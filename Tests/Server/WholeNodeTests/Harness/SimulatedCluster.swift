@@ -29,6 +29,7 @@ final class SimulatedNode {
     var hasSeeds = true
     /// Until when its bookings of quotas may be dated by a clock that was far behind.
     var misdatedUntilMilliseconds: Int64 = -1
+    var latestPause: ClosedRange<Int64>?
     /// Of all its processes.
     var log: [String] = []
 

@@ -1,0 +1,38 @@
+/// Collects the pieces of a state. A join needs all of them at once, and one partition may have most of a node's data, so
+/// a large state goes to a temporary file.
+import A2Backlog
+import A2Base
+import A2NodeState
+import A2Options
+
+final class IncomingState {
+    private var unspooled = ByteBuffer()
+    private var spool: Spool?
+    private var spooledBytes = 0
+    /// After a failure of the file, the rest stays in memory.
+    private var maySpool = true
+
+    func append(_ piece: ByteView, on node: Node) {
+        unspooled.append(piece)
+        guard maySpool, spool != nil || unspooled.count > workLimit(node.memory.share(of: .state), small: 16 << 10)
+        else { return }
+        spool = spool ?? node.process.makeSpool()
+        maySpool = spool?.append(unspooled.view) == true
+        guard maySpool else { return }
+        probe("a large state goes to a file")
+        spooledBytes += unspooled.count
+        unspooled.removeAll()
+        unspooled.shrink(to: 1 << 20)
+    }
+
+    /// Nil if the file cannot be read.
+    func finish() -> LargeBody? {
+        guard spooledBytes > 0 else { return LargeBody(exchange(&unspooled, with: ByteBuffer())) }
+        guard let mapped = spool?.map() else { return nil }
+        if unspooled.isEmpty { return mapped }
+        var whole = ByteBuffer(capacity: spooledBytes + unspooled.count)
+        withExtendedLifetime(mapped) { whole.append(mapped.view) }
+        whole.append(unspooled.view)
+        return LargeBody(whole)
+    }
+}

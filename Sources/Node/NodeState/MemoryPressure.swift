@@ -1,0 +1,64 @@
+/// Keeps the resident memory of the process below `memory-limit`, whatever uses it.
+///
+/// The shares bound each consumer, but not their sum, and not what the allocators waste. So the process measures itself.
+/// All that is not data lowers the *ceiling* of the data, at which a node evicts, spills or refuses as at `maxmemory`.
+/// That acts only as fast as freed memory returns to the system, so near the limit writes and merges wait for a moment.
+import A2Options
+
+public struct MemoryPressure {
+    public struct Reading {
+        public var residentBytes = 0
+        /// The data and the clients.
+        public var usedBytes = 0
+        /// Free memory that compaction, or a purge, is about to return.
+        public var reclaimableBytes = 0
+
+        public init() {}
+    }
+
+    private enum State {
+        case calm
+        case holding(untilMilliseconds: Int64)
+        /// Waiting has not brought the memory below this, so only a further growth makes writes wait again.
+        case short(residentBytes: Int)
+    }
+
+    private var state = State.calm
+    /// False once the process could not stay below its limit with three quarters of the data.
+    private var sparesData = true
+    public private(set) var ceilingBytes = Int.max / 2
+
+    /// Shorter than the silence after which a peer is suspected.
+    private static var holdMilliseconds: Int64 { 1000 }
+
+    public init() {}
+
+    public var holdsWrites: Bool { if case .holding = state { true } else { false } }
+
+    public mutating func note(_ reading: Reading, _ shares: MemoryShares, nowMilliseconds now: Int64) {
+        let resident = reading.residentBytes
+        let reserveBytes = shares.processBytes - shares.residentBytesMax
+        switch state {
+        case _ where resident <= shares.residentBytesMax: state = .calm
+        case .holding(let until): if now >= until { state = .short(residentBytes: resident) }
+        case .short(let former) where resident <= former + reserveBytes / 8:
+            state = .short(residentBytes: min(former, resident))
+        case .calm, .short: state = .holding(untilMilliseconds: now + Self.holdMilliseconds)
+        }
+        // Eviction leaves holes at first. Counting them would evict more for each key that is evicted.
+        var overheadBytes = resident - reading.usedBytes
+        if case .short = state {} else { overheadBytes -= reading.reclaimableBytes }
+        let fittingBytes = shares.residentBytesMax - reserveBytes / 4 - max(overheadBytes, 0)
+        // An evicted key is lost in every region, so no passing buffer may take more than a quarter of the data.
+        let sparedBytes = shares.largestMaxmemoryBytes / 4 * 3
+        if case .short = state { sparesData = false }
+        if resident > shares.residentBytesMax + reserveBytes / 4 { sparesData = false }
+        if fittingBytes >= sparedBytes { sparesData = true }
+        ceilingBytes = max(fittingBytes, sparesData ? sparedBytes : 0, shares.processBytes / 4)
+    }
+
+    /// Four gigabytes a second would not reach the limit before the next reading.
+    public static func pauseMilliseconds(residentBytes: Int, _ shares: MemoryShares) -> Int {
+        min(max((shares.processBytes - residentBytes) >> 22, 5), 250)
+    }
+}
