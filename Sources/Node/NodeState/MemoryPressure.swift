@@ -3,6 +3,7 @@
 /// The shares bound each consumer, but not their sum, and not what the allocators waste. So the process measures itself.
 /// All that is not data lowers the *ceiling* of the data, at which a node evicts, spills or refuses as at `maxmemory`.
 /// That acts only as fast as freed memory returns to the system, so near the limit writes and merges wait for a moment.
+import A2Base
 import A2Options
 
 public struct MemoryPressure {
@@ -12,6 +13,8 @@ public struct MemoryPressure {
         public var usedBytes = 0
         /// Free memory that compaction, or a purge, is about to return.
         public var reclaimableBytes = 0
+        /// The process was above `residentBytesMax` before it returned its free memory for this reading.
+        public var wasOverLimit = false
 
         public init() {}
     }
@@ -26,6 +29,9 @@ public struct MemoryPressure {
     private var state = State.calm
     /// False once the process could not stay below its limit with three quarters of the data.
     private var sparesData = true
+    /// Lowers the ceiling further while the process keeps touching its limit, because each wait also delays the peers.
+    private var marginBytes = 0
+    private var notedMilliseconds: Int64 = 0
     public private(set) var ceilingBytes = Int.max / 2
 
     /// Shorter than the silence after which a peer is suspected.
@@ -48,7 +54,11 @@ public struct MemoryPressure {
         // Eviction leaves holes at first. Counting them would evict more for each key that is evicted.
         var overheadBytes = resident - reading.usedBytes
         if case .short = state {} else { overheadBytes -= reading.reclaimableBytes }
-        let fittingBytes = shares.residentBytesMax - reserveBytes / 4 - max(overheadBytes, 0)
+        // The largest margin takes a minute to fade.
+        let passedMilliseconds = Int(min(max(now - exchange(&notedMilliseconds, with: now), 0), 1000))
+        let change = reading.wasOverLimit ? reserveBytes / 8 : -reserveBytes / 30_000 * passedMilliseconds
+        marginBytes = min(max(marginBytes + change, 0), 2 * reserveBytes)
+        let fittingBytes = shares.residentBytesMax - reserveBytes / 4 - marginBytes - max(overheadBytes, 0)
         // An evicted key is lost in every region, so no passing buffer may take more than a quarter of the data.
         let sparedBytes = shares.largestMaxmemoryBytes / 4 * 3
         if case .short = state { sparesData = false }

@@ -68,7 +68,7 @@ class Load:
                     client.wire.send_packed_command(client.wire.pack_commands(commands))
                     for _ in commands:
                         reply = client.read()
-                        self.outcomes[reply[:24] if isinstance(reply, str) else "done"] += 1
+                        self.outcomes[f"{make.__name__}: {reply[:24] if isinstance(reply, str) else 'done'}"] += 1
                         if reply == "closed":
                             raise ConnectionError
             time.sleep(0.5)

@@ -70,6 +70,10 @@ public struct PendingClears: Sendable {
     /// Keys and databases.
     public var count: Int { keys.count + databases.count }
 
+    /// An estimate. A node that is minutes behind one of its peers can have a million entries.
+    @inline(__always)
+    public var footprintBytes: Int { 352 &* keys.count }
+
     /// The clear of a whole collection covers every element.
     public mutating func insert(_ clear: FrameContext, of key: DatabaseKey) {
         let key = names.share(key)

@@ -159,6 +159,7 @@ public struct Partition: ~Copyable {
             arena.liveBytes + tableBytes + ownedBytes + shownBytes + unsettled.footprintBytes
                 + waitingCounters.footprintBytes + spentResets.footprintBytes + quotas.footprintBytes
                 + packer.footprintBytes + deadlines.footprintBytes + indexes.footprintBytes
+                + causal.receiver.pendingClears.footprintBytes
         }
     }
 

@@ -105,7 +105,9 @@ extension Executor {
         defer { reserved = former }
         // While a member is away, some deletions free nothing.
         var futileCount = 0
-        while node.memory.isFullOfMerges, futileCount < 16 {
+        // The ceiling can fall by a hundred megabytes at once, and this thread also sends the heartbeats.
+        for _ in 0..<16384 {
+            guard node.memory.isFullOfMerges, futileCount < 16 else { break }
             probe("the thread of the peers evicts")
             futileCount = (evictOne() ?? 0) > 0 ? 0 : futileCount + 1
         }

@@ -100,6 +100,7 @@ final class MemoryThread: Sendable {
             reading.residentBytes = ProcessFacts.residentBytes
         }
         if reading.residentBytes > shares.residentBytesMax {
+            reading.wasOverLimit = true
             purgeAll()
             heap.hurry(now: { SystemClock.monotonicMilliseconds }) {
                 // A trim can take longer than the writers need for the rest of the memory.

@@ -34,7 +34,7 @@ public struct MemoryShares: Sendable {
 
     /// Above this resident size, writes and merges wait. The rest is for what frees memory, for heartbeats and votes, and
     /// for an administrator.
-    public var residentBytesMax: Int { processBytes - min(processBytes / 24 + 8 << 20, processBytes / 8) }
+    public var residentBytesMax: Int { processBytes - min(processBytes / 18 + 8 << 20, processBytes / 8) }
 
     /// The large consumers of memory besides the data and the clients. Each waits, or gives up, at its share.
     public enum Consumer: String, CaseIterable, Sendable {
