@@ -80,11 +80,15 @@ import Testing
         for (row, previous) in zip(rows, [nil] + rows) {
             if previous?.pointee.flags.contains(.write) != false { fill() }
             // SORT reaches a foreign key only with the right key, option and pattern together. A query has so many
-            // options that most calls are invalid.
+            // options that most calls are invalid, so some are cut short.
             let rarelyHits = row.pointee.fullName.hasPrefix("sort") || row.pointee.reach == .index
-            for _ in 0..<(rarelyHits ? 800 : row.pointee.hasKeys || row.pointee.flags.contains(.walks) ? 24 : 4) {
+            for attempt in 0..<(rarelyHits ? 400 : row.pointee.hasKeys || row.pointee.flags.contains(.walks) ? 24 : 4) {
                 logIn(user)
-                let text = String(decoding: replies(to: maker.call(of: row)), as: UTF8.self)
+                var call = maker.call(of: row)
+                if row.pointee.reach == .index, attempt % 4 == 0 {
+                    call = Array(call.prefix(Int(row.pointee.arity.magnitude) + attempt / 4 % 4))
+                }
+                let text = String(decoding: replies(to: call), as: UTF8.self)
                 if secrets.contains(where: { text.utf8.firstRange(of: $0.utf8) != nil }) {
                     leaking.insert(row.pointee.fullName)
                 }
