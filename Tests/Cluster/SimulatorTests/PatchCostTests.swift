@@ -52,6 +52,26 @@
             #expect(regions.answers("GET k").count == 1)
         }
 
+        @Test(
+            "A peer's write costs the same however many local ones were made while it was under way",
+            arguments: ["SETBIT k # 1", "PFADD k #"])
+        func concurrent(command: String) {
+            func visitsPerWrite(count: Int) -> Int {
+                var regions = Regions(3)
+                for number in 0..<2 * count {
+                    regions.play("\(number % 2) " + command.replacing("#", with: "\(number * 7)"))
+                }
+                let before = Table.visits
+                while regions.simulation.deliver(from: 0, to: 1) {}
+                let visits = Table.visits - before
+                regions.synchronize()
+                #expect(regions.answers("GET k").count == 1)
+                return visits / count
+            }
+            let (few, many) = (visitsPerWrite(count: 40), visitsPerWrite(count: 640))
+            #expect(many <= 2 * few, "\(few) and \(many) visits")
+        }
+
         private func addresses(_ regions: Regions) -> [UInt] {
             (0..<2).map { node in
                 regions.state(node).cell.patches.withUnsafeBufferPointer { UInt(bitPattern: $0.baseAddress) }

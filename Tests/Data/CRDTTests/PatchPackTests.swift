@@ -28,6 +28,25 @@ import Testing
         }
     }
 
+    @Test("Patches that arrive in any order, or twice, keep a cached value right", arguments: 0..<UInt64(20))
+    func anyOrder(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        var cell = Cell()
+        var shown: [UInt8] = []
+        for _ in 0..<300 {
+            let tick = 1 + random.below(200)
+            let stamp = Stamp(tick: UInt64(tick), replica: Replica(node: UInt8(1 + tick % 3)))
+            let operation = PatchOperation.setBit(offset: tick % 5, bit: random.below(8) != 0)
+            let isNew = !cell.patches.contains { $0.stamp == stamp }
+            let count = cell.patches.count
+            cell.insert(Patch(stamp: stamp, target: .zero, operations: [operation]))
+            #expect(cell.patches.count == count + (isNew ? 1 : 0))
+            guard isNew else { continue }
+            let isApplied = cell.apply(patchAt: cell.patchIndex(from: stamp), winner: nil, to: &shown)
+            #expect(isApplied && shown == cell.visible)
+        }
+    }
+
     @Test("Scattered and overlapping writes pack into one patch with the same value", arguments: 0..<UInt64(20))
     func sameValue(seed: UInt64) {
         var random = SeededRandom(seed: seed)

@@ -46,9 +46,12 @@ extension Cell {
     func apply(patchAt index: Int, winner: Int?, to value: inout [UInt8]) -> Bool {
         let patch = patches[index]
         guard isShown(patch, winner) else { return true }
-        guard patches.count - index <= Self.repeatedPatchesMax, runs.allSatisfy({ $0.start <= patch.stamp }) else {
-            return false
+        guard runs.allSatisfy({ $0.start <= patch.stamp }) else { return false }
+        if commuting.first <= patch.stamp {
+            for operation in patch.operations { operation.apply(to: &value) }
+            return true
         }
+        guard patches.count - index <= Self.repeatedPatchesMax else { return false }
         if patch.operations.family == .overwrites { return applyOverwrite(at: index, winner: winner, to: &value) }
         var later: [PatchOperation] = []
         for other in patches[(index + 1)...] where isShown(other, winner) {

@@ -62,7 +62,8 @@ public struct Cell: Equatable, Sendable {
     /// In dot order.
     public internal(set) var bases: [CellBase] = []
     /// In stamp order.
-    public internal(set) var patches: [Patch] = []
+    public internal(set) var patches: [Patch] = [] { didSet { commuting = CommutingPatches() } }
+    var commuting = CommutingPatches()
     /// Live runs, ordered by `last`.
     public internal(set) var runs: [Run] = []
     /// The highest per replica, in dot order.

@@ -1,6 +1,17 @@
 /// A cell's patches, in stamp order. None settles while a member is unreachable, so an insert must not scan them all.
 import A2Base
 
+/// The latest patches of a cell, as far as they are known to give the same value in any order.
+///
+/// A peer's patch precedes all that were written while it was under way, which are thousands on a busy key. This lets a
+/// merge skip them. It is derived from the patches, and so takes no part in equality.
+struct CommutingPatches: Equatable, Sendable {
+    /// The patches from this stamp on commute with each other.
+    var first = Stamp.distantFuture
+
+    static func == (_: Self, _: Self) -> Bool { true }
+}
+
 extension Cell {
     /// The position of the first patch that is not earlier than `stamp`.
     func patchIndex(from stamp: Stamp) -> Int {
@@ -18,17 +29,51 @@ extension Cell {
 
     mutating func insert(_ patch: Patch) {
         let index = patchIndex(from: patch.stamp)
-        // A snapshot or a peer's state may have delivered the patch, possibly inside a pack, ahead of its frame.
-        let next = (index..<patches.count).first { patches[$0].stamp.replica == patch.stamp.replica }
+        let commutes = commutesWithLater(patch, at: index)
+        // A snapshot or a peer's state may have delivered the patch, possibly inside a pack, ahead of its frame. No pack
+        // commutes.
+        let next = (index..<(commutes ? min(index + 1, patches.count) : patches.count)).first {
+            countVisit()
+            return patches[$0].stamp.replica == patch.stamp.replica
+        }
         if let next, patches[next].first <= patch.stamp { return }
         // Only the neighbours, so that a debug build has the complexity of a release build.
         assert(index == 0 || patches[index - 1].stamp < patch.stamp, "patches out of order")
         assert(index == patches.count || patch.stamp <= patches[index].stamp, "patches out of order")
+        let first = commuting.first
         patches.insert(patch, at: index)
+        if commutes || patch.stamp < first { commuting.first = commutes ? min(first, patch.stamp) : first }
         guard patch.needsBase else { return }
         // An LSET permanently hides its author's earlier ones: any clear that removes it has seen them too.
         patches.removeAll {
             $0.stamp < patch.stamp && $0.stamp.replica == patch.stamp.replica && $0.target == patch.target
+        }
+    }
+
+    /// Whether the patch commutes with all from `index` on. Each is examined only once, until the list is rewritten.
+    private mutating func commutesWithLater(_ patch: Patch, at index: Int) -> Bool {
+        guard let kind = patch.commutingKind, patches.isEmpty || patches[patches.count - 1].commutingKind == kind else {
+            return false
+        }
+        if commuting.first <= patch.stamp { return true }
+        var start = patchIndex(from: commuting.first)
+        while start > index, patches[start - 1].commutingKind == kind {
+            countVisit()
+            start -= 1
+            commuting.first = patches[start].stamp
+        }
+        return start <= index
+    }
+}
+
+extension Patch {
+    /// Patches with the same kind commute: they only set bits, or only raise registers. Nil for all others.
+    fileprivate var commutingKind: PatchKind? {
+        guard first == stamp, operations.count == 1 else { return nil }
+        switch operations[0] {
+        case .setBit(_, true): return .setBit
+        case .raise: return .raise
+        default: return nil
         }
     }
 }
