@@ -29,6 +29,30 @@ import Testing
         }
     }
 
+    @Test("Some hundred writes a second are not delayed") func lightLoad() {
+        simulate(Layout(fsync: "everysec")) { cluster in
+            let writer = cluster.client(1)
+            let reader = cluster.client(2)
+            cluster.pass(milliseconds: 3000)
+            for number in 0..<200 {
+                writer.call("SET light \(number)")
+                cluster.pass(milliseconds: 2)
+                cluster.expect(reader.call("GET light").text == "\(number)", "write \(number) is late")
+            }
+        }
+    }
+
+    @Test("An idle node reclaims a key as soon as it expires") func idleExpiry() {
+        simulate(Layout(regions: [1], fsync: "everysec")) { cluster in
+            for lifetime in stride(from: 6000, to: 7000, by: 250) {
+                let before = cluster.figure("expired_keys", at: 1)
+                cluster.ask(cluster[1], "SET k v PX \(lifetime)")
+                cluster.pass(milliseconds: lifetime + 250)
+                cluster.expect(cluster.figure("expired_keys", at: 1) == before + 1, "the key is still there")
+            }
+        }
+    }
+
     @Test("A region gets one compressed copy of a busy node's frames", arguments: [true, false])
     func oneCopy(isCompressed: Bool) {
         let options = ["peer-compression=\(isCompressed ? "yes" : "no")"]

@@ -20,6 +20,8 @@ extension PeerNetwork {
         if interval > settings.timing.heartbeatIdleMilliseconds, health.isSignDue(settings, now) {
             for link in links where link.isEstablished && link.unsentByteCount == 0 { link.send(.alive) }
         }
+        let roundTrips = others.compactMap { peer($0)?.upstream == nil ? nil : detector.roundTrip(with: $0) }
+        pace.note(shortestRoundTripMilliseconds: roundTrips.map(\.milliseconds).min() ?? 0)
         detector.noteLog(stepCount: node.cluster.logStepCount.load(ordering: .relaxed))
         for event in detector.tick(now) {
             switch event {

@@ -1,7 +1,9 @@
 /// Decides when new frames are sent: at once on a quiet node, and in batches on a busy one.
 ///
 /// A batch costs a wake-up and system calls on every node, which is far more than its frames do. So each batch uses up
-/// credit, which returns with time. Batches are cheaper while a client waits for them, here or on a peer.
+/// credit, which returns with time. The price grows with the number of frames, up to a limit. So sparse writes, which
+/// a delay would not join, are sent at once, while dense ones run out of credit and collect in ever larger batches.
+/// Batches are cheaper while a client waits for them, here or on a peer, and dearer if every peer is far away.
 import A2Membership
 
 struct SendPace {
@@ -13,15 +15,19 @@ struct SendPace {
     private var awaitedPosition: UInt64 = 0
     private var awaitedUntilMilliseconds = Int64.min
     private var hurriedUntilMilliseconds = Int64.min
-    /// The cost of the current batch, until it turns out to have a frame of this node.
-    private var unpaidMicroseconds: Int64?
+    /// The most that the current batch can cost, until it turns out to have a frame of this node.
+    private var unpaidMicrosecondsMax: Int64?
+    /// A delay that is small beside the round trip to the nearest peer.
+    private var hiddenMicroseconds: Int64 = 0
     private var lastBatchMilliseconds: Int64 = 0
     private var batchesWithoutPause = 0
 
+    private static let frameMicroseconds: Int64 = 800
     private static let batchMicroseconds: Int64 = 5000
+    private static let hiddenMicrosecondsMax: Int64 = 15_000
     private static let hurriedBatchMicroseconds: Int64 = 250
     private static let burstBatches = 8
-    private static let creditMicrosecondsMax = Int64(burstBatches) * batchMicroseconds
+    private static let creditMicrosecondsMax = 2 * batchMicroseconds
     /// A larger batch would save nothing more.
     private static let fullBatchBytes: UInt64 = 128 << 10
     /// A client that has waited once is expected to do so again for this long.
@@ -48,6 +54,10 @@ struct SendPace {
         creditMicroseconds = max(creditMicroseconds, 1)
     }
 
+    mutating func note(shortestRoundTripMilliseconds milliseconds: Int64) {
+        hiddenMicroseconds = min(milliseconds * 1000 / 8, Self.hiddenMicrosecondsMax)
+    }
+
     /// Call once in each turn, before the links are filled.
     mutating func advance(tellableEnd: UInt64, awaitedPosition awaited: UInt64, _ now: Moment) {
         let passedMilliseconds = min(max(now.monotonicMilliseconds - nowMilliseconds, 0), 1000)
@@ -60,13 +70,15 @@ struct SendPace {
         }
         guard tellableEnd > end, !isBatching || end < urgentEnd else { return }
         let isHurried = nowMilliseconds < hurriedUntilMilliseconds || tellableEnd - end >= Self.fullBatchBytes
-        unpaidMicroseconds = isBatching ? 0 : isHurried ? Self.hurriedBatchMicroseconds : Self.batchMicroseconds
+        let fullPrice = isHurried ? Self.hurriedBatchMicroseconds : max(Self.batchMicroseconds, hiddenMicroseconds)
+        unpaidMicrosecondsMax = isBatching ? 0 : fullPrice
         end = tellableEnd
     }
 
-    mutating func noteFramesSent() {
-        guard let cost = unpaidMicroseconds.take() else { return }
-        creditMicroseconds -= cost
+    /// The first message of a batch stands for all of it. A piece of a large frame has the count 0.
+    mutating func noteFramesSent(count: Int) {
+        guard let limit = unpaidMicrosecondsMax.take() else { return }
+        creditMicroseconds -= min(max(Int64(max(count, 1)) * Self.frameMicroseconds, hiddenMicroseconds), limit)
         lastBatchMilliseconds = nowMilliseconds
         batchesWithoutPause += 1
     }

@@ -84,7 +84,7 @@ extension Replicator {
 
     private func send(_ frames: ByteView, count: UInt64, from place: StreamPlace, on link: PeerLink, _ now: Moment) {
         if !frames.isEmpty {
-            network.pace.noteFramesSent()
+            network.pace.noteFramesSent(count: Int(count))
             if handOver == nil { RegionRelay(network).share(frames, count: count, from: place, through: link, now) }
         }
         link.send(.frames(position: link.sending.cursor, frames: frames))
