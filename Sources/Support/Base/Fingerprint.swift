@@ -24,32 +24,34 @@ public struct Fingerprint {
 
     /// Adds raw bytes. Prefix consecutive variable-length fields with their lengths.
     public mutating func combine(_ bytes: ByteView) {
+        // The compiler keeps a local copy in registers, because the bytes cannot overlap it.
+        var copy = self
         var at = 0
-        while at + 8 <= bytes.count {
-            combine(UInt64(littleEndian: bytes.word64(at: at)))
-            at += 8
+        while at &+ 8 <= bytes.count {
+            copy.combine(UInt64(littleEndian: bytes.word64(at: at)))
+            at &+= 8
         }
-        while at < bytes.count {
-            combine(byte: bytes[at])
-            at += 1
+        var rest: UInt64 = 0
+        for index in at..<bytes.count {
+            rest |= UInt64(bytes[index]) &<< UInt64(truncatingIfNeeded: (index &- at) &* 8)
         }
+        copy.combine(rest, byteCount: bytes.count &- at)
+        self = copy
     }
 
     @inline(__always)
-    public mutating func combine(_ number: UInt64) {
-        let filledBits = UInt64(length & 7) * 8
-        absorb(tail | number << filledBits)
-        tail = number >> (64 - filledBits)
-        length += 8
-    }
+    public mutating func combine(_ number: UInt64) { combine(number, byteCount: 8) }
 
-    private mutating func combine(byte: UInt8) {
-        tail |= UInt64(byte) << UInt64((length & 7) * 8)
-        length += 1
-        if length & 7 == 0 {
-            absorb(tail)
-            tail = 0
-        }
+    /// Adds the lowest bytes of a number. The others are zero.
+    @inline(__always)
+    private mutating func combine(_ number: UInt64, byteCount: Int) {
+        let filledBytes = length & 7
+        let filledBits = UInt64(truncatingIfNeeded: filledBytes &* 8)
+        tail |= number &<< filledBits
+        length &+= byteCount
+        guard filledBytes &+ byteCount >= 8 else { return }
+        absorb(tail)
+        tail = number >> (64 &- filledBits)
     }
 
     public mutating func finish() -> UInt128 {
@@ -63,6 +65,7 @@ public struct Fingerprint {
         return UInt128(high) << 64 | UInt128(low)
     }
 
+    @inline(__always)
     private mutating func absorb(_ word: UInt64) {
         state.3 ^= word
         round()

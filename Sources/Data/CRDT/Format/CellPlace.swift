@@ -220,6 +220,13 @@ public struct DatabaseKey: Hashable, Comparable, Sendable {
         return whole
     }
 
+    /// The synthesized method would feed the hasher one byte at a time.
+    public func hash(into hasher: inout Hasher) {
+        hasher.combine(key.count &<< 32 ^ database &<< 16 ^ Int(type.rawValue) &<< 8 ^ Int(part.rawValue))
+        key.withUnsafeBytes { hasher.combine(bytes: $0) }
+        element.withUnsafeBytes { hasher.combine(bytes: $0) }
+    }
+
     public static func < (left: DatabaseKey, right: DatabaseKey) -> Bool {
         if left.database != right.database { return left.database < right.database }
         if left.key != right.key { return left.key.lexicographicallyPrecedes(right.key) }
