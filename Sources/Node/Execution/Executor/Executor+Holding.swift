@@ -110,8 +110,10 @@ extension Executor {
         while !acquireUnlessParked(partition) {
             if let summary = node.parked[partition] { return parked(summary) }
         }
-        defer { locking.release(partition) }
-        return locked()
+        // A `defer` is not specialized here, and would look up type metadata in each call.
+        let fact = locked()
+        locking.release(partition)
+        return fact
     }
 
     /// From now on this executor locks none of these.

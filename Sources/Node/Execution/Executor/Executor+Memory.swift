@@ -124,7 +124,7 @@ extension Executor {
             if search.run(on: node, { removeExpired(selection, in: $0) }) { return true }
             let hasRoom = !node.memory.isOverLimit
             // Without eviction a pause means rejected writes, so a search that has made room is worth its cost.
-            if canEvict || !hasRoom { search.pause(at: now) }
+            if canEvict || !hasRoom { search.pause(at: now, canEvict: canEvict) }
             if hasRoom { return true }
         }
         return false

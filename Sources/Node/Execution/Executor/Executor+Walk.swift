@@ -75,6 +75,14 @@ extension Executor {
         return hasMore
     }
 
+    /// The Unix time from which a partition that nothing changes needs `maintain` without delay.
+    public func urgentMaintenanceMilliseconds(_ index: Int) -> Int64 {
+        if reserved.contains(index) { return .min }
+        return sliceUnlessParked(of: index) {
+            node.listeners[index].stalled.isEmpty ? partitions[index].pointee.earliestDeadlineMilliseconds : .min
+        } ?? .min
+    }
+
     private func maintainIndexes(_ index: Int, bucketsMax: Int) -> Bool {
         let visit = PartitionVisit(partition: partitions[index], context: context, bucketsMax: bucketsMax)
         defer { partitions[index].pointee.closeEmptyDraft() }

@@ -10,13 +10,14 @@ struct ExpiredSearch {
     let selection: ExpiredSelection
     private var partition = 0
     private var pausedAtMilliseconds: Int64?
+    private var pauseMilliseconds: Int64 = 0
+    private var hasFoundDueRange = false
 
     static let bucketsPerPartition = 64
     /// For one write.
     static let bucketsMax = 512
     /// A search that examines more partitions and buckets than this per key found is unproductive.
     static let stepsPerKeyMax = 16
-    private static let pauseMilliseconds: Int64 = 10
 
     init(_ selection: ExpiredSelection) { self.selection = selection }
 
@@ -32,12 +33,17 @@ struct ExpiredSearch {
             buckets += work.buckets
             removed += work.keys
         }
+        hasFoundDueRange = buckets > 0
         return removed * Self.stepsPerKeyMax >= partitionsSeen + buckets
     }
 
     func isPaused(at nowMilliseconds: Int64) -> Bool {
-        pausedAtMilliseconds.map { abs(nowMilliseconds - $0) < Self.pauseMilliseconds } ?? false
+        pausedAtMilliseconds.map { abs(nowMilliseconds - $0) < pauseMilliseconds } ?? false
     }
 
-    mutating func pause(at nowMilliseconds: Int64) { pausedAtMilliseconds = nowMilliseconds }
+    /// A cache in which no key is due waits longer, because a search that finds nothing still locks every partition.
+    mutating func pause(at nowMilliseconds: Int64, canEvict: Bool) {
+        pausedAtMilliseconds = nowMilliseconds
+        pauseMilliseconds = canEvict && !hasFoundDueRange ? 50 : 10
+    }
 }

@@ -75,7 +75,9 @@ public final class HotKeys: Sendable {
 
         /// A copy with its own arrays. With shared ones, the next sample would allocate while it holds a partition.
         var unshared: Tally {
-            Tally(slots: slots.map { $0 }, names: names.map { $0 }, uses: uses, startMilliseconds: startMilliseconds)
+            if uses == 0 { return Tally(slots: [], names: [], startMilliseconds: startMilliseconds) }
+            return Tally(
+                slots: slots.map { $0 }, names: names.map { $0 }, uses: uses, startMilliseconds: startMilliseconds)
         }
 
         mutating func add(_ name: ByteView, _ sample: Slot) {

@@ -1,4 +1,5 @@
 /// The tick, ten times a second: timers, idle clients, and background work on this loop's share of the partitions.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Execution
@@ -9,9 +10,15 @@ import A2RESP
 import Synchronization
 
 extension EventLoop {
+    /// A sum that stays the same while the whole node is idle.
+    private var activity: UInt64 {
+        UInt64(truncatingIfNeeded: node.process.traffic().inputBytes) &+ node.backlog.end
+            &+ node.cluster.withLock { $0.framesApplied } &+ UInt64(truncatingIfNeeded: node.memory.dataBytes)
+    }
+
     func tick() {
         let now = steadyMilliseconds
-        upkeep.beginTick(at: now)
+        upkeep.beginTick(at: now, unixMilliseconds: executor.context.pointee.nowMilliseconds, activity: activity)
         let pausedUntil = shared.pausedUntil.load(ordering: .relaxed)
         if pausedUntil > 0, pausedUntil <= now {
             _ = shared.pausedUntil.compareExchange(expected: pausedUntil, desired: 0, ordering: .relaxed)

@@ -1,4 +1,6 @@
 /// Background work in slices on one loop's share of the partitions: expiry, spilling, eviction, compaction, rehashing.
+///
+/// A round over the partitions begins with every tick. On an idle node it begins once a second, or when a key expires.
 import A2Base
 import A2Commands
 import A2Execution
@@ -16,8 +18,15 @@ struct Upkeep {
     private var spentMicroseconds: Int64 = 0
     private var isEvicting = false
     private var isSpilling = false
+    private var activity: UInt64 = 0
+    private var idleTickCount = 0
+    /// From the last round: when a partition has work that cannot wait for the next second.
+    private var urgentUnixMilliseconds = Int64.min
 
     private static var tickMilliseconds: Int64 { 100 }
+    /// Time for the work that follows a load, such as settling and compaction, to get under way.
+    private static var idleTicksMin: Int { 30 }
+    private static var idleTicksPerRound: Int { 10 }
     /// Upkeep may take this much of a tick, and this much at a stretch.
     private static var tickBudgetMicroseconds: Int64 { 25_000 }
     private static var sliceMicroseconds: Int64 { 800 }
@@ -29,14 +38,23 @@ struct Upkeep {
 
     private var hasWork: Bool { isEvicting || isSpilling || nextPartition < Slots.partitionCount }
 
-    mutating func beginTick(at nowMilliseconds: Int64) {
+    private var isIdle: Bool { idleTickCount >= Self.idleTicksMin }
+
+    /// `activity` changes with each request, each frame, and the size of the data.
+    mutating func beginTick(at nowMilliseconds: Int64, unixMilliseconds: Int64, activity: UInt64) {
+        idleTickCount = exchange(&self.activity, with: activity) == activity ? idleTickCount + 1 : 0
         nextTickMilliseconds = nowMilliseconds + Self.tickMilliseconds
         spentMicroseconds = 0
         isBehind = true
         isEvicting = true
         isSpilling = true
         // Resume a round that ran out of time, or the last partitions would never be swept.
-        if nextPartition >= Slots.partitionCount { nextPartition = loopIndex }
+        if nextPartition < Slots.partitionCount { return }
+        if isIdle, !idleTickCount.isMultiple(of: Self.idleTicksPerRound), unixMilliseconds < urgentUnixMilliseconds {
+            return
+        }
+        nextPartition = loopIndex
+        urgentUnixMilliseconds = .max
     }
 
     mutating func runSlice(_ executor: inout Executor<PartitionLocks>, mayEvict: Bool) {
@@ -47,6 +65,8 @@ struct Upkeep {
             isSpilling = isSpilling && executor.spillExcess()
             isEvicting = isEvicting && mayEvict && executor.evictExcess()
             if nextPartition < Slots.partitionCount, !executor.maintain(nextPartition, bucketsMax: 128) {
+                let urgent = isIdle ? executor.urgentMaintenanceMilliseconds(nextPartition) : .min
+                urgentUnixMilliseconds = min(urgentUnixMilliseconds, urgent)
                 nextPartition += loopCount
             }
             elapsed = (SystemClock.monotonicNanoseconds - startNanoseconds) / 1000
