@@ -71,8 +71,10 @@ def start_a2(scope, *options):
 
 
 def start_nodes(scope, count, *options):
+    """In the options, {number} stands for that of the node."""
     def measured(flags, number, peer_port):
-        return Server(scope, arguments.a2, "serve", "--node-id", number, "--peer-port", peer_port, *flags.split(), *options)
+        own = [str(option).format(number=number) for option in options]
+        return Server(scope, arguments.a2, "serve", "--node-id", number, "--peer-port", peer_port, *flags.split(), *own)
 
     return Cluster(count, "--threads 1", peers="all", make_node=measured).nodes
 
@@ -276,6 +278,16 @@ ACTIONS = {
     "SETBIT": lambda: [("SETBIT", "bits", random.randrange(10 ** 6), 1)],
     "HINCRBYFLOAT": lambda: [("HINCRBYFLOAT", key_among(100), "sum", 0.25)],
 }
+# These also run with clients in three regions.
+REGIONAL_ACTIONS = ["session: HGET, HSET, EXPIRE", "rate limiter: INCR, EXPIRE", "SETBIT"]
+REGION_DELAY_MILLISECONDS = 60
+
+
+def start_regions(scope):
+    nodes = start_cluster(scope, 3, "--data-dir", "data", "--region", "region-{number}", "--enable-debug-command", "yes")
+    for here, there in itertools.permutations(range(len(nodes)), 2):
+        nodes[here].send(encode("A2.LINK", there + 1, "DELAY", REGION_DELAY_MILLISECONDS))
+    return nodes
 
 
 def start_replicated_valkey(scope):
@@ -286,8 +298,8 @@ def start_replicated_valkey(scope):
     return [primary, *replicas]
 
 
-def deployed_cpu(nodes, action, pipeline):
-    """Five clients take turns. Without a pipeline they keep a fixed rate, at which the servers are mostly idle."""
+def deployed_cpu(nodes, writers, action, pipeline):
+    """Six clients of the writers take turns. Without a pipeline they keep a fixed rate, at which the servers are mostly idle."""
     count = 2 * PACED_REQUESTS_PER_SECOND if pipeline == 1 else REQUESTS // 4
     work = [[encode(*words) for _ in range(pipeline) for words in action()] for _ in range(count // pipeline)]
 
@@ -307,25 +319,34 @@ def deployed_cpu(nodes, action, pipeline):
             if pipeline == 1:
                 time.sleep(max(start + first / PACED_REQUESTS_PER_SECOND - time.monotonic(), 0))
         # WAIT would make a2 send smaller batches in the next round.
-        nodes[0].send(encode("SET", "end", start))
-        patiently(lambda: all(str(start).encode() in node.send(encode("GET", "end")) for node in nodes), 0.02)
+        for writer in writers:
+            writer.send(encode("SET", f"end:{writer.port}", start))
+        for writer, node in itertools.product(writers, nodes):
+            patiently(lambda: str(start).encode() in node.send(encode("GET", f"end:{writer.port}")), 0.02)
         return count
 
     with contextlib.ExitStack() as scope:
-        clients = [scope.enter_context(scope.enter_context(nodes[0].connect()).makefile("rwb")) for _ in range(5)]
+        sockets = [scope.enter_context(writers[index % len(writers)].connect()) for index in range(6)]
+        clients = [scope.enter_context(connection.makefile("rwb")) for connection in sockets]
         return total_cpu(load, nodes)
 
 
 def deployed_table():
-    print_text(f"""Three nodes of a2 in one region, against a Valkey primary with two replicas. All have one event loop and
+    print_text(f"""Three nodes of a2 against a Valkey primary with two replicas. In the first rows, a2's nodes are in three
+        regions with a delay of {REGION_DELAY_MILLISECONDS} ms each way, and clients write the same keys on all of them, while
+        Valkey's clients use its primary. In the others, clients write on one node of one region. All have one event loop and
         sync their logs every second. The figures are the CPU time of all three, including the kernel's, as medians of three
         rounds. At pipeline 1, {PACED_REQUESTS_PER_SECOND:,} requests arrive each second. The goal is 0.8.""")
     print_head("µs of CPU per request", "pipeline", "a2", "Valkey", "a2 / Valkey")
-    for name in (name for name in ACTIONS if arguments.only in name):
+    workloads = [(f"3 regions: {name.split(':')[0]}", ACTIONS[name], True) for name in REGIONAL_ACTIONS]
+    workloads += [(name, action, False) for name, action in ACTIONS.items()]
+    for name, action, is_regional in (workload for workload in workloads if arguments.only in workload[0]):
         with contextlib.ExitStack() as scope:
-            sides = [start_cluster(scope, 3, "--data-dir", "data"), start_replicated_valkey(scope)]
+            nodes = start_regions(scope) if is_regional else start_cluster(scope, 3, "--data-dir", "data")
+            rivals = start_replicated_valkey(scope)
+            sides = [(nodes, nodes if is_regional else nodes[:1]), (rivals, rivals[:1])]
             for pipeline in 1, PIPELINE:
-                rounds = [[deployed_cpu(nodes, ACTIONS[name], pipeline) for nodes in sides] for _ in range(3)]
+                rounds = [[deployed_cpu(*side, action, pipeline) for side in sides] for _ in range(3)]
                 ratio = statistics.median(ours / theirs for ours, theirs in rounds)
                 print_row(name, str(pipeline), *(f"{statistics.median(times):.1f}" for times in zip(*rounds)), f"{ratio:.2f}")
                 note_ratio(f"as deployed, {name} at pipeline {pipeline}", ratio, "Valkey's CPU")
