@@ -68,7 +68,8 @@
                 #expect(regions.answers("GET k").count == 1)
                 return visits / count
             }
-            let (few, many) = (visitsPerWrite(count: 40), visitsPerWrite(count: 640))
+            let few = visitsPerWrite(count: 40)
+            let many = visitsPerWrite(count: 640)
             #expect(many <= 2 * few, "\(few) and \(many) visits")
         }
 
