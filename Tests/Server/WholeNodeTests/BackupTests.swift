@@ -134,6 +134,25 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A release is restored whole although the clocks of the holders differ", arguments: [1, 2])
+    func releaseBetweenClocks(early: Int) {
+        simulate(Layout(regions: [2], copies: 1)) { cluster in
+            let keys = (0..<20).map { "v:\($0)" }
+            cluster[early].machine.wallOffsetMilliseconds += 450
+            for key in keys { cluster.ask(cluster[1], "INCR " + key) }
+            cluster.scheduleBackups()
+            cluster.ask(cluster[1], "A2.KEYSPACE ADOPT v PREFIX v: FORCE")
+            cluster.pass(milliseconds: 2000)
+            cluster.ask(cluster[1], "A2.KEYSPACE RELEASE v")
+            let time = cluster.moment()
+            cluster.pass(milliseconds: 1000)
+            cluster.awaitBackup()
+            cluster.expectRestore(
+                "--until \(time)", "MGET " + keys.joined(separator: " "),
+                gives: keys.map { _ in "1" }.joined(separator: " "))
+        }
+    }
+
     @Test("An upload that arrives after its retry breaks nothing") func lateUpload() {
         simulate(single) { cluster in
             cluster.scheduleBackups()

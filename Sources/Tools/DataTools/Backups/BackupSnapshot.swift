@@ -15,6 +15,14 @@ struct BackupSnapshot: SnapshotSource {
     private let past: PastSnapshot
     private let renewed: RenewedSnapshot
     private var strongKeys = StrongKeys()
+    private var releases: [Release] = []
+
+    /// A release that has ended for some nodes only. Clocks differ, so the others may be cut before they took their keys.
+    private struct Release {
+        let keyspace: OpenKeyspace
+        let unawareHolders: [Int]
+        var keys = StrongKeys()
+    }
 
     var name: String { "the backup" }
     var description: SnapshotDescription { renewed.description }
@@ -28,19 +36,39 @@ struct BackupSnapshot: SnapshotSource {
         let leads = point.sources.compactMap { $0.scope(at: point.unixMilliseconds)?.clockLeadMilliseconds }.sorted()
         let time = point.unixMilliseconds + (leads.dropFirst(leads.count / 2).first ?? 0)
         let copies = try history.keyspaces { _ in true }
-        for entry in try KeyspaceCatalog(in: past.state(OpenKeyspace.catalogPartition)).entries
-        where entry.isOpen && !entry.isReturned {
+        var views: [(holder: Int, entries: [KeyspaceCatalog.Entry])] = []
+        for holder in try past.holders(of: OpenKeyspace.catalogPartition) {
+            let catalog = try KeyspaceCatalog(in: past.state(OpenKeyspace.catalogPartition, ofHolder: holder))
+            views.append((holder, catalog.entries.filter(\.holdsKeys)))
+        }
+        let entries = try KeyspaceCatalog(in: past.state(OpenKeyspace.catalogPartition)).entries
+        for entry in entries where entry.isOpen && !entry.isReturned {
             guard let definition = entry.definition else { continue }
             guard let state = try Self.state(of: entry, at: time, among: copies.filter { $0.id == entry.id }) else {
-                continue
+                guard entry.holdsKeys else { continue }
+                throw ToolFailure.refused(
+                    "no backup has the strong keyspace \(definition.name) at that time: choose another with --until")
             }
             keyspaces.append(OpenKeyspace(id: entry.id, definition: definition))
             try strongKeys.add(keyspace: state)
         }
+        for released in entries where released.isReturned {
+            let unaware = views.filter { $0.entries.contains { $0.id == released.id } }
+            guard let entry = unaware.first?.entries.first(where: { $0.id == released.id }),
+                let definition = entry.definition,
+                let state = try Self.state(of: entry, at: time, among: copies.filter { $0.id == entry.id })
+            else { continue }
+            var release = Release(
+                keyspace: OpenKeyspace(id: entry.id, definition: definition), unawareHolders: unaware.map(\.holder))
+            // A later adoption has taken all keys.
+            if keyspaces.contains(where: { $0.definition.overlaps(definition) }) { continue }
+            try release.keys.add(keyspace: state)
+            releases.append(release)
+        }
         renewed = try RenewedSnapshot(past, keyspaces: keyspaces, nowMilliseconds: SystemClock.wallMilliseconds)
     }
 
-    /// Nil if the CRDT keys count, because an adoption has not ended.
+    /// Nil if the CRDT keys count, because an adoption has not ended, or if no copy reaches the time.
     ///
     /// The catalog is cut together with the CRDT keys, and the keyspace's log by another clock. So the catalog decides
     /// which side counts, once it has the outcome of a conversion.
@@ -48,21 +76,25 @@ struct BackupSnapshot: SnapshotSource {
         -> [UInt8]?
     {
         for copy in copies {
-            let start = copy.periodWithKeys?.lowerBound ?? .min
+            let period = copy.periodWithKeys
+            let start = period?.lowerBound ?? .min
             if !entry.holdsKeys, start >= time { return nil }
-            if start < .max, let state = try copy.state(inBackupAt: max(time, start + 1)) { return state }
+            let inPeriod = min(time, period?.upperBound ?? .max)
+            if start < .max, let state = try copy.state(inBackupAt: max(inPeriod, start + 1)) { return state }
         }
-        guard entry.holdsKeys else { return nil }
-        throw ToolFailure.refused(
-            "no backup has the strong keyspace \(entry.definition?.name ?? "") at that time: choose another with --until"
-        )
+        return nil
     }
 
     /// Strong keys keep their stamps, because a version must never fall.
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
-        let state =
+        let holders = releases.isEmpty ? [] : try past.holders(of: partition)
+        let unfinished = releases.filter { holders.allSatisfy($0.unawareHolders.contains) }
+        var renewed = renewed
+        renewed.releasedKeyspaces = unfinished.map(\.keyspace)
+        var state =
             try past.holds(partition)
             ? renewed.state(partition, of: past.node(holding: partition)) : renewed.state(partition)
+        for release in unfinished { state = release.keys.added(to: state, of: partition) }
         return strongKeys.added(to: state, of: partition)
     }
 

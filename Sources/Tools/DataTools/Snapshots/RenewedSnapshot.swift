@@ -22,6 +22,8 @@ struct RenewedSnapshot: SnapshotSource {
     private let replica: Replica
     private let now: Int64
     private let keyspaces: [OpenKeyspace]
+    /// The caller adds the keys of these too, but they are not in the catalog.
+    var releasedKeyspaces: [OpenKeyspace] = []
 
     var name: String { source.name }
     var description: SnapshotDescription { SnapshotDescription(header: header, footer: nil) }
@@ -85,9 +87,10 @@ struct RenewedSnapshot: SnapshotSource {
         defer { extendLifetime(loaded) }
         let omitted = SystemRecord.allCases.filter { !$0.row.exports.contains(.directory) || $0 == .keyspaces }.map(
             \.row.key)
+        let replaced = keyspaces + releasedKeyspaces
         var quotas: [WaitedKey] = []
         func isShown(_ place: CellPlace) -> Bool {
-            if place.database == QuotaLedger.database || keyspaces.contains(where: { $0.contains(place) }) {
+            if place.database == QuotaLedger.database || replaced.contains(where: { $0.contains(place) }) {
                 return false
             }
             if omitted.contains(where: { $0.database == place.database && $0.name == place.key.array }) { return false }

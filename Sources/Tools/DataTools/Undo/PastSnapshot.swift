@@ -88,6 +88,22 @@ final class PastSnapshot: SnapshotSource {
 
     func holds(_ partition: Int) throws(ToolFailure) -> Bool { try !copies(of: partition).isEmpty }
 
+    /// The nodes whose copies of the partition reach the moment, each as a number.
+    func holders(of partition: Int) throws(ToolFailure) -> [Int] {
+        var holders: [Int] = []
+        for (index, replay) in replays.enumerated() where replay.source.cut?.endsEarly != true {
+            if try replay.share(of: partition).node.partitions[partition].pointee.phase.hasData {
+                holders.append(index)
+            }
+        }
+        return holders
+    }
+
+    /// The copy of one of the `holders`. Call before anything else reads the partition, which joins the copies.
+    func state(_ partition: Int, ofHolder holder: Int) throws(ToolFailure) -> [UInt8] {
+        try replays[holder].share(of: partition).node.state(partition)
+    }
+
     func node(holding index: Int) throws(ToolFailure) -> ScratchNode {
         let nodes = try copies(of: index).map(\.node)
         func covers(_ node: ScratchNode, _ other: ScratchNode) -> Bool {
