@@ -152,6 +152,7 @@ extension EndToEnd {
             6 serve --port x
             6 serve --config FILES/none
             6 serve --check-config --config FILES/wrong.toml
+            6 serve --check-config --memory-limit 256mb --maxmemory 250mb
             6 serve --config FILES/open.toml
             3 serve --ephemeral --peer-port 0 --port PORT
             6 serve --peer-port 0 --port 0 --data-dir FILES/junk

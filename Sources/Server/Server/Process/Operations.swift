@@ -265,4 +265,11 @@ extension Launch {
         result.set(.requirepass, .text(try password() ?? ""), from: settings.source(of: .requirepass))
         return result
     }
+
+    /// Throws if `maxmemory` does not fit into an explicit `memory-limit`. Returns the reason for a warning otherwise.
+    public func checkMemory() throws(SettingsError) -> String? {
+        guard let (text, isFatal) = try effectiveSettings().memoryShares.shortage else { return nil }
+        if isFatal { throw SettingsError(place: "memory-limit", message: text) }
+        return text
+    }
 }

@@ -42,8 +42,7 @@ public enum ServerMain {
     private static func serve(_ launch: Launch, _ peers: PeerOptions, _ logger: Logger) throws -> Int32 {
         let loaded = try launch.effectiveSettings()
         let loopCount = loaded.integer(.threads) == 0 ? Thread.coreCount : loaded.integer(.threads)
-        if let (text, isFatal) = loaded.memoryShares.shortage {
-            if isFatal { throw SettingsError(place: "memory-limit", message: text) }
+        if let text = try launch.checkMemory() {
             logger.warning("the kernel may end this process when it is full", ["reason": .text(text)])
         }
         let settings = try fitted(loaded, loopCount: loopCount, logger)
