@@ -16,6 +16,9 @@ public struct BackupScope: Equatable, Sendable {
     public var movingPartitions = PartitionSet()
     public var heldKeyspaces: [String] = []
     public var allKeyspaces: [String] = []
+    /// In an observation, all keyspaces that have ever been dropped or released. In a period, those that both began and
+    /// ended in it. The catalog no longer says whether they ever had keys.
+    public var endedKeyspaces: [String] = []
     /// Empty if the node did not count as a member itself.
     public var members: [UInt8] = []
     /// The members to which it had no link.
@@ -35,6 +38,7 @@ public struct BackupScope: Equatable, Sendable {
         scope.movingPartitions = scope.partitions.subtracting(partitions.intersection(earlier.partitions))
             .union(earlier.movingPartitions)
         scope.allKeyspaces = Set(allKeyspaces + earlier.allKeyspaces).sorted()
+        scope.endedKeyspaces = Set(endedKeyspaces).subtracting(earlier.endedKeyspaces + scope.allKeyspaces).sorted()
         scope.members = Set(members + earlier.members).sorted()
         scope.silentMembers = Set(silentMembers + scope.members.filter { !members.contains($0) }).sorted()
         scope.formerMembers.removeAll(where: scope.members.contains)
@@ -95,6 +99,8 @@ public struct BackupIndex: Sendable {
     var milestones: [(number: Int, untilUnixMilliseconds: Int64)] = []
     /// See `LiveDirectory.keyspaceSnapshots`.
     var keyspaceSnapshots: [String: UInt64] = [:]
+    /// Those of the last observation; see `BackupScope.endedKeyspaces`.
+    var endedKeyspaces: [String] = []
     private var authenticated = (text: "", code: "")
 
     private static let version: Int64 = 1
@@ -182,6 +188,7 @@ extension BackupIndex {
             "milestones": .list(milestones.map { .list([.number($0), .integer($1)]) }),
             "keyspace-snapshots": .object(
                 keyspaceSnapshots.sorted(by: <).map { JSONValue.Member($0, .integer(Int64(clamping: $1))) }),
+            "ended-keyspaces": .list(endedKeyspaces.map { .text($0) }),
             "signer": keys.signing.map { .text($0.publicKey.text) } ?? .null,
             "known-keys": .list(knownKeys.map { .text($0) }),
             "revoked-keys": .object(revokedKeys.sorted(by: <).map { JSONValue.Member($0, .integer($1)) }),
@@ -223,6 +230,7 @@ extension BackupIndex {
         for member in json["keyspace-snapshots"]?.members ?? [] {
             keyspaceSnapshots[member.name] = UInt64(figure(member.value))
         }
+        endedKeyspaces = json["ended-keyspaces"]?.listItems.compactMap(\.string) ?? []
         knownKeys = json["known-keys"]?.listItems.compactMap(\.string) ?? []
         for member in json["revoked-keys"]?.members ?? [] { revokedKeys[member.name] = figure(member.value) }
         signer = json["signer"]?.string.flatMap(PublicKey.init(text:))
@@ -248,6 +256,7 @@ extension BackupScope {
             "after-ms": .integer(time), "partitions": marks(partitions), "moving": marks(movingPartitions),
             "held-keyspaces": .list(heldKeyspaces.map { .text($0) }),
             "keyspaces": .list(allKeyspaces.map { .text($0) }),
+            "ended-keyspaces": .list(endedKeyspaces.map { .text($0) }),
             "members": list(members), "silent": list(silentMembers), "former": list(formerMembers),
             "clock-lead-ms": .integer(clockLeadMilliseconds), "uncertainty-ms": .integer(uncertaintyMilliseconds),
         ]
@@ -262,6 +271,7 @@ extension BackupScope {
         movingPartitions = set("moving")
         heldKeyspaces = json["held-keyspaces"]?.listItems.compactMap(\.string) ?? []
         allKeyspaces = json["keyspaces"]?.listItems.compactMap(\.string) ?? []
+        endedKeyspaces = json["ended-keyspaces"]?.listItems.compactMap(\.string) ?? []
         members = nodes("members")
         silentMembers = nodes("silent")
         formerMembers = nodes("former")

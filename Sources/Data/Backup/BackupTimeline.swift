@@ -129,8 +129,9 @@ public struct BackupTimeline {
         let partitions = scopes.reduce(PartitionSet()) {
             $0.union(lacks.isEmpty ? $1.partitions : $1.partitions.subtracting($1.movingPartitions))
         }
-        guard partitions == .all, Set(scopes.flatMap(\.allKeyspaces)).isSubset(of: scopes.flatMap(\.heldKeyspaces))
-        else { return nil }
+        // A node without a vote may never have seen a short-lived keyspace, whose voters may be the lacking members.
+        let keyspaces = Set(scopes.flatMap { $0.allKeyspaces + (lacks.isEmpty ? [] : $0.endedKeyspaces) })
+        guard partitions == .all, keyspaces.isSubset(of: scopes.flatMap(\.heldKeyspaces)) else { return nil }
         return RestorePoint(unixMilliseconds: time, sources: sources, lacks: lacks)
     }
 

@@ -45,7 +45,8 @@ public struct BackupWriter {
         }
         directory = LiveDirectory(path, sinceUnixMilliseconds: last == nil ? .max : end, isForBackup: true)
         let files = try directory.listChanges()
-        if let last, let previous, directory.hasHistory(since: previous.keyspaceSnapshots) {
+        if var last, let previous, directory.hasHistory(since: previous.keyspaceSnapshots) {
+            last.endedKeyspaces = previous.endedKeyspaces
             var earlier = scope.extended(backTo: last)
             earlier.heldKeyspaces = directory.listedKeyspaces.map(\.description)
             earlier.uncertaintyMilliseconds = max(scope.uncertaintyMilliseconds, last.uncertaintyMilliseconds)
@@ -103,7 +104,9 @@ public struct BackupWriter {
         unconfirmed = nil
         directory = shipment.directory
         var scope = shipment.scope.extended(backTo: exchange(&observed, with: shipment.scope))
-        scope.heldKeyspaces = directory.listedKeyspaces.map(\.description)
+        let shortened = directory.shortenedKeyspaces.map(\.description)
+        scope.heldKeyspaces = directory.listedKeyspaces.map(\.description).filter { !shortened.contains($0) }
+        scope.allKeyspaces += scope.endedKeyspaces.filter(shortened.contains)
         if index.shipmentCount == 0 || index.scopes.last?.scope != scope {
             index.scopes.append((index.untilUnixMilliseconds, scope))
         }
@@ -113,6 +116,7 @@ public struct BackupWriter {
         index.shipmentCount += 1
         index.bytes += encoder.byteCount
         index.untilUnixMilliseconds = shipment.times.until
+        index.endedKeyspaces = observed.endedKeyspaces
         index.keyspaceSnapshots = directory.keyspaceSnapshots
         let now = shipment.monotonicMilliseconds
         index.runningMilliseconds += now - (exchange(&lastShipmentMilliseconds, with: now) ?? now)

@@ -95,7 +95,29 @@ extension SimulatedCluster {
         }
     }
 
-    @Test("A new backup does not cover a past of which a young keyspace has dropped its history") func youngKeyspace() {
+    @Test("A node without a vote hides no gap of a keyspace that it has not seen", arguments: [false, true])
+    func nonVoter(restarts: Bool) {
+        simulate(Layout(regions: [2], options: quick + ["snapshot-keep-disk-percent=1"])) { cluster in
+            let disk = cluster[1].machine.disk
+            disk.capacityBytes = 20 * disk.usedBytes + (20 << 20)
+            cluster.scheduleBackups()
+            cluster.pass(milliseconds: 1500)
+            cluster.store.trouble = (.away, nil)
+            cluster.pass(milliseconds: 1500)
+            cluster.expect("A2.KEYSPACE CREATE s PREFIX s: VOTERS 1", at: 1, gives: "OK")
+            cluster.ask(cluster[1], "SET s:k v")
+            let time = cluster.moment()
+            cluster.ask(cluster[1], "A2.KEYSPACE DROP s")
+            cluster.pass(milliseconds: 4000)
+            if restarts { cluster.crash([cluster[2]], losesPower: false) }
+            cluster.store.trouble = nil
+            cluster.awaitBackup()
+            cluster.expectTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
+        }
+    }
+
+    @Test("No backup covers a past of which a young keyspace has dropped its history", arguments: [false, true])
+    func youngKeyspace(restarts: Bool) {
         let options = quick + ["snapshot-keep=1", "snapshot-keep-hours=0", "snapshot-after-bytes=1gb"]
         simulate(Layout(regions: [1], hasSmallLimits: true, options: options)) { cluster in
             cluster.scheduleBackups()
@@ -107,7 +129,8 @@ extension SimulatedCluster {
                 cluster.ask(cluster[1], "SET s:k " + String(repeating: "v", count: 8000))
                 cluster.pass(milliseconds: 200)
             }
-            cluster.crash([cluster[1]], losesPower: false) { cluster.store.trouble = nil }
+            if restarts { cluster.crash([cluster[1]], losesPower: false) { cluster.store.trouble = nil } }
+            cluster.store.trouble = nil
             cluster.awaitBackup()
             cluster.expectTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
         }

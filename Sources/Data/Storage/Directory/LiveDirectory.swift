@@ -36,6 +36,8 @@ public struct LiveDirectory {
     private var reachesBack = false
     /// The keyspaces that the last listing has covered.
     public private(set) var listedKeyspaces: [KeyspaceID] = []
+    /// Those that are new since the listing before it, and whose history no longer reaches back to their beginning.
+    public private(set) var shortenedKeyspaces: [KeyspaceID] = []
     /// Those that have a retired folder, of which nothing more is needed after the last listing.
     public private(set) var retiredKeyspaces: [KeyspaceID] = []
     /// Those whose files are read from a retired folder.
@@ -100,6 +102,7 @@ public struct LiveDirectory {
         let present = try StrongFolder.list(in: root, on: disk)
         let retired = isForBackup ? try StrongFolder.list(in: root, suffix: FileNames.retiredSuffix, on: disk) : []
         let expected = exchange(&listedKeyspaces, with: []).filter { !relocated.contains($0) }
+        shortenedKeyspaces = []
         for keyspace in Set(present + retired + expected).sorted() {
             let paths = StrongPaths(keyspace, in: root)
             // A node that only forwards the keyspace's requests has no log.
@@ -122,7 +125,9 @@ public struct LiveDirectory {
                 if expected.contains(keyspace) { throw loss }
                 continue
             }
-            files += try list(keyspace)
+            let isNew = !isFirst && cursors[Self.folder(keyspace)] == nil
+            files += try list(keyspace, sinceUnixMilliseconds: isNew ? 0 : sinceUnixMilliseconds)
+            if isNew, cursors[Self.folder(keyspace)]?.snapshotNumbers.first != 0 { shortenedKeyspaces.append(keyspace) }
             listedKeyspaces.append(keyspace)
         }
         retiredKeyspaces = retired
@@ -173,7 +178,7 @@ public struct LiveDirectory {
         return files
     }
 
-    private mutating func list(_ keyspace: KeyspaceID) throws(StorageError) -> [File] {
+    private mutating func list(_ keyspace: KeyspaceID, sinceUnixMilliseconds: Int64) throws(StorageError) -> [File] {
         let folder = Self.folder(keyspace)
         let current = try whole(folder + "checkpoint")
         var checkpoints = [try StrongCheckpoint(location(current.path), on: disk)]
@@ -209,7 +214,7 @@ public struct LiveDirectory {
         files += try listLog(in: folder)
         if try whole(current.path).contents == current.contents { return files }
         cursors[folder] = before
-        return try list(keyspace)
+        return try list(keyspace, sinceUnixMilliseconds: sinceUnixMilliseconds)
     }
 
     private func cursor(in folder: String, at position: UInt64) throws(StorageError) -> Cursor {

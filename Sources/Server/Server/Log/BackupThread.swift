@@ -307,7 +307,9 @@ final class BackupThread {
         let holding = node.cluster.holdings.view.own
         let peers = peers
         scope.partitions = holding.takingClients.union(holding.complete)
-        scope.allKeyspaces = node.cluster.keyspaces.contents.catalog.entries.filter(\.holdsKeys).map(\.id.description)
+        let entries = node.cluster.keyspaces.contents.catalog.entries
+        scope.allKeyspaces = entries.filter(\.holdsKeys).map(\.id.description)
+        scope.endedKeyspaces = entries.filter { $0.isDropped || $0.isReturned }.map(\.id.description)
         scope.members = node.memberNodes
         scope.silentMembers = scope.members.filter { id in
             id != node.id && !peers.contains { $0.node == id && $0.isPresent && $0.hasAnyLink }

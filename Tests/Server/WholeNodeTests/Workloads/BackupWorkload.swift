@@ -83,6 +83,7 @@ final class BackupWorkload: ClientWorkload {
         case 0, 1:
             cluster.store.trouble = (cluster.pick(SimStore.Trouble.allCases), cluster.pick([nil, node.id]))
             cluster.note("the store is \(cluster.store.trouble.map { "\($0)" } ?? "")")
+            if cluster.layout.hasKeyspace, cluster.pick([false, true]) { useKeyspace(at: node) }
             cluster.pass(milliseconds: cluster.pick([500, 3000, 7000]))
             cluster.store.trouble = nil
             cluster.pass(milliseconds: cluster.random(below: 4000))
