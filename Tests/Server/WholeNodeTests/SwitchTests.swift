@@ -3,6 +3,7 @@ import A2Migration
 import A2RESP
 import A2RESPClient
 import A2Simulator
+import A2Strong
 import A2TestSupport
 import Testing
 

@@ -1,4 +1,4 @@
-/// The replicated state of a move from Redis, or back to it. `MigrationCoordinator` writes it, and each `MigrationMember` votes.
+/// The replicated state of a move from Redis, or back to it. `MigrationDriver` writes it, and each `MigrationMember` votes.
 import A2Base
 import A2Consensus
 

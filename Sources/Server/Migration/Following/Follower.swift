@@ -1,6 +1,6 @@
 /// The thread that carries out REPLICAOF. For each order it starts a thread per shard of the source, which connects
 /// again after every broken link, and they all end when the order is replaced or one of them cannot continue.
-/// During a move this thread is the node's `MigrationMember`, and `MigrationCoordinator` starts the following.
+/// During a move this thread is the node's `MigrationMember`, and `MigrationDriver` starts the following.
 import A2Base
 import A2Commands
 import A2Execution

@@ -17,7 +17,7 @@ struct FinalComparison {
     private static let batchKeysMax = 256
 
     /// The keys have this cluster's database numbers. Clients are held meanwhile, so it gives up after a time.
-    func requireEqual(_ keys: [WaitedKey], during pause: SwitchPause) throws {
+    func requireEqual(_ keys: [WaitedKey], deadlineMilliseconds: Int64) throws {
         if keys.isEmpty { return }
         let byDatabase = Dictionary(grouping: keys, by: \.database).sorted { $0.key < $1.key }
         for (shard, server) in zip(source.shards, source.primaries) {
@@ -28,7 +28,7 @@ struct FinalComparison {
                     return shard.slots.contains { $0 ~= slot }
                 }
                 for start in stride(from: 0, to: names.count, by: Self.batchKeysMax) {
-                    guard pause.remainingMilliseconds > 0 else {
+                    guard SystemClock.monotonicMilliseconds < deadlineMilliseconds else {
                         throw FollowFailure.stop(
                             "the keys that change often take too long to compare: switch at a quieter time, or with "
                                 + "--no-verify")

@@ -52,7 +52,7 @@ final class MigrationMember {
             // A node learns its id when it joins.
             if coordinator == nil, host.isWritable, order.node == node.id {
                 coordinator = try? Thread.start(name: "a2-move") { [host, dialler, login] in
-                    MigrationCoordinator(host, dialler, login).run()
+                    MigrationDriver(host, dialler, login).run()
                 }
             }
             subscribe(to: report.progress.primaries)
@@ -199,19 +199,4 @@ final class MigrationMember {
         client.visit(StoredSource.partition) { $0.storedSource.store(vote, of: node.id) }
         host.announceWrites()
     }
-}
-
-/// See `Mutations`.
-public struct MigrationFaults: OptionSet, Sendable {
-    public let rawValue: UInt8
-
-    public init(rawValue: UInt8) { self.rawValue = rawValue }
-
-    /// A member votes while the source still has commands of its clients.
-    public static let votesBeforeDrain = MigrationFaults(rawValue: 1 << 0)
-    public static let votesBeforeSync = MigrationFaults(rawValue: 1 << 1)
-    /// The switch does not wait for the end of the source's stream.
-    public static let skipsCatchUp = MigrationFaults(rawValue: 1 << 2)
-    /// The way back does not wait for the last writes of the other members.
-    public static let skipsLastWrites = MigrationFaults(rawValue: 1 << 3)
 }

@@ -1,5 +1,4 @@
-/// The coordinator's access to the stored state of a move, and its ways to wait. Every call throws once the order has
-/// been replaced.
+/// The access of `MigrationDriver` to the stored state of a move. Every call throws once the order has been replaced.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -28,14 +27,13 @@ struct MigrationRecord {
 
     func publish(obstacle: String) { host.node.cluster.source.update(order) { $0.progress.obstacle = obstacle } }
 
-    /// Polls until `obstacle` returns nil. Throws it at the end of the time.
-    func wait(milliseconds: Int64 = .max, _ obstacle: () throws -> String?) throws {
+    /// Polls until `obstacle` returns nil.
+    private func wait(_ obstacle: () throws -> String?) throws {
         let start = SystemClock.monotonicMilliseconds
         while let text = try obstacle() {
             _ = try state
             publish(obstacle: text)
             let elapsed = SystemClock.monotonicMilliseconds - start
-            guard elapsed < milliseconds else { throw FollowFailure.stop(text) }
             MigrationHost.sleep(milliseconds: elapsed < 500 ? 1 : 20)
         }
     }
@@ -60,7 +58,6 @@ struct MigrationRecord {
     /// Returns once the phase would survive a crash.
     func enter(_ phase: MigrationState.Phase, barrier: [VersionVector] = []) throws {
         try edit { migration, _ in
-            assert(migration?.phase.mayPrecede(phase) != false, "a migration skips a phase")
             migration?.phase = phase
             migration?.step = Entropy.seed | 1
             migration?.barrier = barrier
@@ -93,33 +90,6 @@ struct MigrationRecord {
                 }
             }
             return (votes, nil)
-        }
-    }
-
-    func awaitVotes(milliseconds: Int64) throws {
-        try wait(milliseconds: milliseconds) { try votes().obstacle }
-    }
-}
-
-/// The time for which a switch holds clients. All its steps share one limit.
-struct SwitchPause {
-    let limitMilliseconds: Int64
-    private let startMilliseconds = SystemClock.monotonicMilliseconds
-
-    var elapsedMilliseconds: Int64 { SystemClock.monotonicMilliseconds - startMilliseconds }
-    var remainingMilliseconds: Int64 { limitMilliseconds - elapsedMilliseconds }
-}
-
-extension MigrationState.Phase {
-    /// A decision follows the last vote of its direction, and is never undone.
-    fileprivate func mayPrecede(_ next: Self) -> Bool {
-        switch (self, next) {
-        case (.forwarding, .preparing), (.preparing, .freezing), (.freezing, .closed), (.closed, .switched): true
-        case (.preparing, .forwarding), (.freezing, .forwarding), (.closed, .forwarding): true
-        case (.returning, .draining), (.draining, .drained), (.drained, .returned), (.returned, .forwarding): true
-        case (.returning, .returning), (.draining, .returning), (.drained, .returning): true
-        case (.returning, .returned): MigrationFaults.injected.contains(.skipsLastWrites)
-        default: false
         }
     }
 }

@@ -2,12 +2,13 @@
 import A2NodeState
 import A2RESPClient
 
-struct SourceControl {
+final class SourceControl {
     let shards: [SourceShard]
     let primaries: [SourceServer]
     private var replicas: [SourceServer] = []
     /// The other server of a pair of active replicas.
     private var peer: SourceServer?
+    private var peerEndOffset: Int64?
     private let databases: DatabaseMap
     /// Other databases of the source are in use, so it has to stay open.
     private let isShared: Bool
@@ -30,7 +31,7 @@ struct SourceControl {
         }
     }
 
-    private mutating func warn(ofReplica endpoint: Endpoint) {
+    private func warn(ofReplica endpoint: Endpoint) {
         warnings.append(
             "the replica \(endpoint) was not changed: give it its primary's min-replicas-to-write before a failover")
     }
@@ -52,20 +53,19 @@ struct SourceControl {
     private var writers: [SourceServer] { (peer.map { [$0] } ?? []) + primaries }
 
     /// Call once the source is closed. Nil when the followed server has all writes of its peer.
-    func makePeerCheck() throws -> () throws -> String? {
-        guard try primaries[0].isActiveReplica() else { return { nil } }
-        guard let end = try peer?.info("replication").integer("master_repl_offset") else {
+    func lagBehindPeer() throws -> String? {
+        guard try primaries[0].isActiveReplica() else { return nil }
+        peerEndOffset = try peerEndOffset ?? peer?.info("replication").integer("master_repl_offset")
+        guard let end = peerEndOffset else {
             throw FollowFailure.stop("the other active replica cannot be reached, and may have further writes")
         }
-        return {
-            let info = try primaries[0].info("replication")
-            let isComplete = info["master_link_status"] == "up" && (info.integer("slave_repl_offset") ?? -1) >= end
-            return isComplete ? nil : "the source is behind its active replica"
-        }
+        let info = try primaries[0].info("replication")
+        let isComplete = info["master_link_status"] == "up" && (info.integer("slave_repl_offset") ?? -1) >= end
+        return isComplete ? nil : "the source is behind its active replica"
     }
 
     /// `isForced`: a source that stays open is no reason to fail.
-    mutating func close(isForced: Bool) throws {
+    func close(isForced: Bool) throws {
         if isShared {
             if !isForced { try requireNoClient() }
             return warnings.append(
@@ -93,7 +93,7 @@ struct SourceControl {
         }
     }
 
-    mutating func open() throws {
+    func open() throws {
         for server in writers {
             try server.open()
             if !isShared { try server.persist() }
