@@ -240,7 +240,7 @@ extension EndToEnd {
             0 snapshot restore FILES/data --until 0s --into NODE --dry-run
             1 snapshot restore FILES/data --until flush --into NODE
             1 snapshot restore FILES/data --until 0s --data-dir FILES/data --force
-            1 snapshot restore --until 0s --into NODE
+            2 snapshot restore --until 0s --into NODE
             2 snapshot restore FILES/data --until 0s --into NODE --overwrite
             2 snapshot restore FILES/good.a2s --until 0s --into NODE
             0 snapshot diff FILES/good.a2s FILES/data

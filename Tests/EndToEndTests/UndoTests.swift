@@ -80,7 +80,7 @@ extension EndToEnd {
             try clients[0].run(
                 all: numbers.prefix(100).map { "SET key:\($0) new" } + ["SET again new", "DEL again", "SAVE"])
             try mesh.waitUntilEqual()
-            let undo = "snapshot restore --until flush --into \(mesh.address(0))"
+            let undo = "undo flush --yes --node \(mesh.address(0))"
             let digest = try clients[0].call("A2.DIGEST")
             try tool(
                 undo + " --dry-run", says: "a flush on node 1", "skipped without --overwrite: 101",
@@ -134,7 +134,7 @@ extension EndToEnd {
             }
             try #require(history.map { $0.dropFirst(3).first } == ["set,expire", "append", "set", "del"])
             #expect(history[1][1] == "node 1" && history[1][4] == #""older" until 2100-01-01T00:00:00.123Z"#)
-            let undo = "snapshot restore --into 127.0.0.1:\(server.port) --until"
+            let undo = "undo --yes --node 127.0.0.1:\(server.port)"
             try tool("\(undo) \(history[3][2]) --key text", says: "1 keys written")
             try tool("\(undo) \(second.time)", says: "1 keys written", #"0 "count"  "42"; now "0""#)
             #expect(try client.run(all: ["GET text", "GET count"]) == [.text("wrong"), .text("0")])
@@ -163,8 +163,8 @@ extension EndToEnd {
             try client.run(all: ["A2.LINK 2 BLOCK", "SET {a}lost 1", "FLUSHALL", "SET {a}after 1"])
             try mesh.waitUntilEqual()
             try client.run(all: ["A2.LINK 2 UP"])
-            try tool("snapshot restore --until flush --into \(mesh.address(1))", status: 1)
-            try tool("snapshot restore --until flush --into \(mesh.address(0))")
+            try tool("undo flush --yes --node \(mesh.address(1))", status: 1)
+            try tool("undo flush --yes --node \(mesh.address(0))")
             #expect(try client.call("EXISTS", "{a}lost", "{b}kept") == .integer(2))
         }
 
@@ -177,7 +177,7 @@ extension EndToEnd {
                     "LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": directory.file("full"),
                 ])
             let client = try server.connect()
-            let undo = "snapshot restore --into 127.0.0.1:\(server.port) --until"
+            let undo = "undo --yes --node 127.0.0.1:\(server.port)"
             let early = try client.mark()
             try client.run(all: ["SET lost 1", "SET brief 1 PX 200"])
             try #require(try poll(forSeconds: 60) { try client.call("GET", "brief").isNull })

@@ -65,6 +65,7 @@ public struct ProcessReadings: Sendable {
     public var loopCPUMicroseconds: Int64 = 0
     /// Up to a second old.
     public var oldestWait: OldestWait?
+    public var stuckReader: StuckReader?
     public var hasStalledLoop = false
 
     public init() {}

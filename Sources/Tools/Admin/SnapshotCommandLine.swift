@@ -96,7 +96,7 @@ extension Subcommand {
 
     private static let snapshotRestore = Subcommand(
         "restore", "Restore a snapshot or an earlier point in time to a running node or a new data directory.",
-        operands: "[FILE|DIR]", operandsMax: 1,
+        operands: "FILE|DIR", operandsMax: 1,
         flags: [
             CommandFlag(
                 "until", value: "TIME",
@@ -124,7 +124,7 @@ extension Subcommand {
         description: "With --data-dir, the restored node starts under another replica id, so that it never reuses a "
             + "timestamp, and fetches newer writes from its peers. With --into and --as-new-writes, the keys "
             + "are sent to a running node as client writes. With --until, the source is the data directory DIR "
-            + "of a running or stopped node, by default those of the --into cluster; see a2-undo(7).",
+            + "of a running or stopped node. To take back a mistake in a running cluster, use a2 undo.",
         examples: [
             ("a2 snapshot restore today.a2s --data-dir /var/lib/a2", "restore a node"),
             (

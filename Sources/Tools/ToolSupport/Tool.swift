@@ -9,6 +9,8 @@ public struct Tool {
     public let arguments: ParsedArguments
     public let isJSON: Bool
     public let isQuiet: Bool
+    /// For a long run whose standard output is only the JSON document at its end.
+    public var printsTextAsError = false
 
     /// The schema version of every verb's `--json` output.
     public static let schemaVersion = 1
@@ -38,12 +40,14 @@ public struct Tool {
         Terminal.write(bytes, to: 1)
     }
 
-    public func print(_ text: String) { Terminal.print(text + "\n") }
+    public func print(_ text: String) {
+        if printsTextAsError { Terminal.printError(text + "\n") } else { Terminal.print(text + "\n") }
+    }
 
     /// Names and values in aligned columns.
     public func print(_ rows: [(String, String)]) {
         let width = rows.map { $0.0.count }.max() ?? 0
-        Terminal.print(rows.map { $0.0.padded(to: width) + "  " + $0.1 + "\n" }.joined())
+        for (name, value) in rows { print(name.padded(to: width) + "  " + value) }
     }
 
     /// The first row has the titles.

@@ -19,7 +19,7 @@ def restored_stream():
     url = f"redis://127.0.0.1:{first.port}"
     tool(f"snapshot save --node :{first.port} -o before.a2s")
     first.call("FLUSHALL")
-    tool(f"snapshot restore --until flush --into {url}")
+    tool(f"undo flush --yes --node {url}")
     tool(f"snapshot diff before.a2s {url}")
     assert first.call("XGROUP SETID events g $") == b"OK"
     assert a2(f"snapshot diff before.a2s {url}").returncode == 1
@@ -59,7 +59,7 @@ def files():
     tool(f"snapshot save --node :{first.port} -o edited.a2s")
     first.call("FLUSHALL")
     until(lambda: second.call("DBSIZE") == 0)
-    tool(f"snapshot restore --until flush --into redis://127.0.0.1:{first.port}")
+    tool(f"undo flush --yes --node redis://127.0.0.1:{first.port}")
     until(lambda: is_filled(first) and is_filled(second))
     tool(f"snapshot diff edited.a2s redis://127.0.0.1:{first.port}")
     second.call("JSON.ARRAPPEND doc $.a 5")

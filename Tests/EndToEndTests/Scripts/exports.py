@@ -133,7 +133,7 @@ class Fixture:
         assert self.call("FLUSHALL") == b"OK"
         with self.export("undo", *RECORDS) as results:
             # A deleted budget returns only once all members have given up their shares.
-            until(lambda: a2(f"snapshot restore --until {before} --into {self.address}").returncode == 0, pause_seconds=0.5)
+            until(lambda: a2(f"undo {before} --yes --node {self.address}").returncode == 0, pause_seconds=0.5)
             results.append(self.call)
 
     def check_way_back(self):

@@ -277,7 +277,7 @@ def remote_undo():
     for key in "key:1", "bank:1":
         versions = [json.loads(line) for line in tool(f"inspect history {key} --node {node} --json").splitlines()]
         assert [each.get("value") for each in versions] == ["first", key, None], versions
-    assert "200 keys written" in tool(f"snapshot restore --until flush --into {node}")
+    assert "200 keys written" in tool(f"undo flush --yes --node {node}")
     assert [call("GET", key).decode() for key in keys] == ["newer"] + keys[1:]
 
 

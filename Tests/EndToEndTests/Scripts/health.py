@@ -53,6 +53,8 @@ def paste(node, code):
     """Runs the command that a2 status gives for a finding, in a shell, and returns its output."""
     lines = a2(f"status -p {node.port}").stdout.split(f": {code} on ")[1].splitlines()
     command = next(line for line in lines if line.startswith("    a2 "))
+    shown = {each["code"]: each["next"] for each in reversed(json.loads(a2(f"top -p {node.port} --json").stdout)["findings"])}
+    assert shown.get(code, command).endswith(command.strip()), shown
     ended = subprocess.run(f'a2() {{ "{BINARY}" "$@"; }}; {command}', shell=True, capture_output=True, text=True, stdin=subprocess.DEVNULL)
     assert ended.returncode in (0, 1) and not ended.stderr, ended
     assert code in a2(f"help {code}").stdout
@@ -114,7 +116,12 @@ def busy_digest():
 def dead_node():
     first, second = start()
     second.kill()
-    return expect(first, "node-unreachable", "node-2")
+    seconds = expect(first, "node-unreachable", "node-2")
+    # These nodes have no configuration file, which a2 cluster replace would need.
+    assert any("--node-id 2 and an empty data directory" in each["next"] for each in findings(first))
+    shutil.rmtree(second.directory), second.start()
+    ends(first, "node-unreachable")
+    return seconds
 
 
 def memory_full():
@@ -281,13 +288,24 @@ def slow_subscriber():
     return expect(first, "clients-dropped", "client-output-buffer-limit")
 
 
+def stuck_subscriber():
+    first, second = start()
+    subscriber = Client(second.port)
+    subscriber("SUBSCRIBE news")
+    until(lambda: second.call("PUBLISH news", "x" * 200_000) and re.search(rb"omem=[1-9]\d{6}", second.call("CLIENT LIST")), pause_seconds=0.001)
+    seconds = expect(first, "client-stuck")
+    assert paste(first, "client-stuck") == "1\n"
+    ends(first, "client-stuck")
+    return seconds
+
+
 def unread_replies():
     first, second = start()
     second.call("SET k", "x" * 500_000)
     reader = Client(second.port)
     # One batch, because a node runs no further request of a client that has a megabyte of unread replies.
     reader.wire.send_packed_command(reader.wire.pack_commands([("GET", "k")] * 200))
-    seconds = expect(first, "client-buffers-large", status=0)
+    seconds = expect(first, "client-buffers-large")
     assert " MB " in paste(first, "client-buffers-large")
     return seconds
 
@@ -350,7 +368,7 @@ def clock_behind():
 def incidents():
     for incident in (dead_node, memory_full, full_cache, hot_key, big_key, failing_commands, refusing_node, certificate,
                      lost_quorum, lag, slow_commands, slow_script, differing_settings, paused_node, slow_strong_writes,
-                     crowded_node, slow_subscriber, unread_replies, wrong_password, thrashing_cache, flush, lost_directory, flapping_link, clock_behind):
+                     crowded_node, slow_subscriber, stuck_subscriber, unread_replies, wrong_password, thrashing_cache, flush, lost_directory, flapping_link, clock_behind):
         seconds = incident()
         print(f"{incident.__name__}: {seconds:.1f} s", flush=True)
         assert seconds <= DETECTION_SECONDS_MAX

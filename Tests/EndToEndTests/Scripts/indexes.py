@@ -100,9 +100,9 @@ def recovery():
     assert node.call(CREATE) == node.call("FT.ALIASADD other i") == b"OK"
     fill(node)
     assert (done := a2(f"snapshot save --node :{node.port} -o saved.a2s")).returncode == 0, done
-    for source in "--until flush", "saved.a2s --as-new-writes":
+    for line in "undo flush --yes --node", "snapshot restore saved.a2s --as-new-writes --into":
         assert node.call("FLUSHALL") == b"OK" and node.call("FT._LIST") == []
-        assert (done := a2(f"snapshot restore {source} --into :{node.port}")).returncode == 0, done
+        assert (done := a2(f"{line} :{node.port}")).returncode == 0, done
         assert is_complete(node) and node.call("FT.SEARCH other * LIMIT 0 0") == [COUNT]
 
 
@@ -115,7 +115,7 @@ def spread_undo():
     fill(first)
     until(lambda: all(node.call("FT.SEARCH i * LIMIT 0 0") == [COUNT] for node in nodes))
     assert first.call("SET {a2}neighbour 1") == first.call("FLUSHALL") == b"OK"
-    assert (done := a2(f"snapshot restore --until flush --into :{first.port}")).returncode == 0, done
+    assert (done := a2(f"undo flush --yes --node :{first.port}")).returncode == 0, done
     assert first.call("FT._LIST") == [b"i"], done
 
 

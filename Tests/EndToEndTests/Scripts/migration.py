@@ -1,8 +1,8 @@
 """What clients get while a2 migrate forwards, switches and goes back. `crashes` and `figures` are for the nightly."""
-import os, random, statistics, subprocess, threading, time
+import json, os, random, statistics, subprocess, threading, time
 
 from moving import Move, Redis, start_under_sentinel
-from nodes import SHIMS, Client, free_port, info, run, seeds, until, write
+from nodes import SHIMS, Client, a2, free_port, info, run, seeds, until, write
 
 PATIENT = "--strong-timeout 35000"
 
@@ -157,6 +157,15 @@ def other_databases():
         until(lambda: info(node)["a2_source_failure"])
         assert '"{}" "{}"'.format(*line.split()) in (failure := info(node)["a2_source_failure"]), failure
         node.kill()
+
+
+def json_output():
+    source = Redis()
+    move = Move(f"127.0.0.1:{source.port}", flags=PATIENT)
+    expect(json.loads(a2(move.line + " --json --check").stdout)["obstacles"], [])
+    for flags, state in ("", "forwarding"), ("--yes --ignore-obstacles", "switched"):
+        ended = a2(f"{move.line} --json {flags}")
+        assert json.loads(ended.stdout)["state"] == state and "[5/5]" in ended.stderr, ended
 
 
 def lost_keys():

@@ -307,8 +307,7 @@ import Testing
 
             a2 top · Redis 7.0.15 · 4 nodes · 16:00:00Z                   1 down, 1 diverged
             ! node-3 (127.0.0.1:7003) is down for 12.3 s: cannot connect: Connection
-              refused; start it again or, if its machine is lost, run a2 cluster replace
-              node-3
+              refused; start it again or, if its machine is lost, see a2 help replace
             ! cart:17 differs on node-3 after the same writes; a majority, if any, repairs
               it, or press r
             ! node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its

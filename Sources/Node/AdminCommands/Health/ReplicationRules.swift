@@ -17,7 +17,8 @@ let replicationRules: [FindingRule] = [
     FindingRule(
         code: .nodeUnreachable, severity: .warning, isShared: true,
         meaning: "No node in reach has heard a member for three seconds. It may still serve clients elsewhere.",
-        nextStep: "start that node, or repair the network. Only if its machine or disk is lost: a2 cluster replace PEER"
+        nextStep: "start that node, or repair the network. Only if its machine or disk is lost, run on a member: "
+            + "a2 cluster replace PEER"
     ) { facts in
         facts.peers.filter(facts.isUnreachable).map { peer in
             let link = facts.missingLink(with: peer)
@@ -25,9 +26,14 @@ let replicationRules: [FindingRule] = [
             let last = facts.node.health.lastReport(of: peer.replica)?.findings.first {
                 $0.severity == .critical && !$0.code.isAboutLinks && !$0.code.isSymptom
             }
+            // Only a node that a2 cluster has set up can invite a successor.
+            let ownSuccessor =
+                "start that node, or repair the network. Only if its machine or disk is lost, start a new node with "
+                + "its options, --node-id \(peer.node) and an empty data directory"
             return Observation(
                 evidence: link.evidence + (last.map { "; it last reported \($0.code): \($0.evidence)" } ?? ""),
-                subject: peer.name, ageMilliseconds: link.ageMilliseconds)
+                subject: peer.name, nextStep: facts.settings.missingForInvitations == nil ? nil : ownSuccessor,
+                ageMilliseconds: link.ageMilliseconds)
         }
     },
     FindingRule(

@@ -45,3 +45,23 @@ public struct OldestWait: Sendable {
         return older
     }
 }
+
+/// A client whose socket takes none of its output.
+public struct StuckReader: Sendable {
+    public let id: UInt64
+    public let address: String
+    public let unsentBytes: Int
+    /// By the steady clock.
+    public let sinceMilliseconds: Int64
+
+    public init(id: UInt64, address: String, unsentBytes: Int, sinceMilliseconds: Int64) {
+        self.id = id
+        self.address = address
+        self.unsentBytes = unsentBytes
+        self.sinceMilliseconds = sinceMilliseconds
+    }
+
+    public func older(_ other: StuckReader?) -> StuckReader {
+        if let other, other.sinceMilliseconds < sinceMilliseconds { other } else { self }
+    }
+}

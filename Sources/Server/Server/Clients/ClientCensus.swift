@@ -10,6 +10,7 @@ struct ClientCensus {
     private var bytes = 0
     private var hosts = FrequentValues<[UInt8]>()
     private var oldestWait: OldestWait?
+    private var stuckReader: StuckReader?
     private var inputBytesMax = 0
     private var outputBytesMax = 0
     /// The previous round's maxima, so that a recent peak is still reported.
@@ -31,6 +32,7 @@ struct ClientCensus {
                 }
                 bytes += connection.pointee.memoryBytes
                 if let wait = waits.wait(of: connection) { oldestWait = wait.merged(with: oldestWait) }
+                if connection.pointee.unreadSinceMilliseconds != 0 { noteStuck(connection) }
                 if countsHosts { hosts.add(Array(connection.session.pointee.host)) }
                 inputBytesMax = max(inputBytesMax, connection.pointee.query.capacity)
                 outputBytesMax = max(outputBytesMax, connection.reply.pointee.outputBytes)
@@ -45,12 +47,21 @@ struct ClientCensus {
         counters.clientHosts.withLock { $0 = counted }
         let oldest = oldestWait.take()
         counters.oldestWait.withLock { $0 = oldest }
+        let stuck = stuckReader.take()
+        counters.stuckReader.withLock { $0 = stuck }
         lastInputBytesMax = inputBytesMax
         lastOutputBytesMax = outputBytesMax
         nextSlot = 0
         bytes = 0
         inputBytesMax = 0
         outputBytesMax = 0
+    }
+
+    private mutating func noteStuck(_ connection: UnsafeMutablePointer<ClientConnection>) {
+        let reader = StuckReader(
+            id: connection.session.pointee.id, address: connection.pointee.address,
+            unsentBytes: connection.pointee.unsentBytes, sinceMilliseconds: connection.pointee.unreadSinceMilliseconds)
+        if reader.unsentBytes > 0 { stuckReader = reader.older(stuckReader) }
     }
 
     /// Records the output of a client that is not reading, since the peak may pass between two rounds.

@@ -61,6 +61,8 @@ struct ClientConnection: ~Copyable {
     var gatheredGeneration: UInt64 = 0
     /// Since when the pending output has exceeded the soft limit; 0 while it does not.
     var overSoftLimitSinceMilliseconds: Int64 = 0
+    /// Since when its socket has taken none of the pending output; 0 otherwise.
+    var unreadSinceMilliseconds: Int64 = 0
     private(set) var suspension: Suspension?
     /// Both follow from `suspension`, and are stored because reading that counts references.
     private(set) var isSuspended = false

@@ -54,6 +54,7 @@ extension ClientSockets {
         LoopCounters.bump(counters.outputBytes, bytes)
         LoopCounters.bump(counters.writes, 1)
         connection.pointee.lastActiveMilliseconds = steadyMilliseconds
+        connection.pointee.unreadSinceMilliseconds = 0
         connection.output.pointee.consume(bytes) { ReplyWriter.release($0) }
     }
 

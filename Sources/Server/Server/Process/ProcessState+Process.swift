@@ -202,6 +202,7 @@ extension ProcessReadings {
             writes &+= loop.writes.load(ordering: .relaxed)
             clientBytes += loop.clientBytes.load(ordering: .relaxed)
             oldestWait = loop.oldestWait.withLock { $0 }?.merged(with: oldestWait) ?? oldestWait
+            stuckReader = loop.stuckReader.withLock { $0 }?.older(stuckReader) ?? stuckReader
             clientHosts.merge(loop.clientHosts.withLock { $0 })
             loopCPUMicroseconds += loop.userCPUMicroseconds.load(ordering: .relaxed)
             loopCPUMicroseconds += loop.systemCPUMicroseconds.load(ordering: .relaxed)

@@ -197,6 +197,7 @@ final class LoopCounters: Sendable {
     let clientBytes = Atomic<Int>(0)
     let clientHosts = Guarded(FrequentValues<[UInt8]>())
     let oldestWait = Guarded<OldestWait?>(nil)
+    let stuckReader = Guarded<StuckReader?>(nil)
     let turns = Atomic<UInt64>(0)
     /// The loop runs no command that it admitted under an earlier `KeyspaceDirectory.generation`.
     let keyspaceGeneration = Atomic<UInt64>(0)

@@ -23,3 +23,11 @@ extension Settings {
         }
     }
 }
+
+extension Settings {
+    /// An option without which `a2 cluster add` and `replace` cannot invite a machine through this node.
+    public var missingForInvitations: Option? {
+        [.advertise, .peerSecretFile, .peerKeyFile, .passwordFile, .tlsCertFile].first { text($0).isEmpty }
+            ?? (integer(.tlsPort) == 0 ? .tlsPort : nil)
+    }
+}

@@ -109,11 +109,7 @@ private struct InvitingNode {
         do { settings = try Settings.load(flags: [], environment: [:], file: file).settings } catch {
             throw ToolFailure(ExitStatus.configuration, error.description)
         }
-        for option in [Option.advertise, .peerSecretFile, .peerKeyFile, .passwordFile, .tlsCertFile]
-        where settings.text(option).isEmpty {
-            throw Self.notSetUp("no \(option.name) in \(file.path)")
-        }
-        guard settings.integer(.tlsPort) != 0 else { throw Self.notSetUp("no tls-port in \(file.path)") }
+        if let option = settings.missingForInvitations { throw Self.notSetUp("no \(option.name) in \(file.path)") }
         var local = Endpoint(port: UInt16(settings.integer(.tlsPort)))
         local.scheme = .encrypted
         local.password = try Files.firstLine(of: settings.text(.passwordFile))

@@ -33,7 +33,7 @@ extension Subcommand {
             CommandFlag("no-verify", "Do not compare the keys before the switch."),
             CommandFlag(
                 "writers-stopped", "Switch although the source cannot be closed: no client writes to it directly."),
-            SharedFlags.quiet,
+            SharedFlags.json, SharedFlags.quiet,
         ] + SharedFlags.asking + SharedFlags.credentials,
         description:
             "SOURCE is HOST:PORT or a URI, for a Redis Cluster that of any node, or redis+sentinel://HOST:PORT/NAME. "
@@ -41,7 +41,8 @@ extension Subcommand {
             + "then forward their clients' commands to the source, so the clients can move one by one. Each run "
             + "compares the keys and lists the clients that still use the source directly. With --yes, the cluster "
             + "holds its clients for a moment, closes the source, and serves the data itself. The nodes do all this, so "
-            + "the tool may end at any time, and running it again continues the move.",
+            + "the tool may end at any time, and running it again continues the move. With --json, the steps go "
+            + "to standard error, and the output is the final state: forwarding, switched or none.",
         examples: [
             ("a2 migrate old:6379 --into new:6379 --strong auto", "copy and forward; then move the clients"),
             ("a2 migrate old:6379 --into new:6379 --yes", "switch"),

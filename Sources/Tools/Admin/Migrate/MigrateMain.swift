@@ -13,7 +13,11 @@ import A2ToolSupport
 
 public enum MigrateMain {
     public static func run(_ arguments: ParsedArguments) -> Int32 {
-        Tool.run(arguments) { tool in try MigrationRun(tool).run() }
+        Tool.run(arguments) { tool in
+            var tool = tool
+            tool.printsTextAsError = tool.isJSON
+            return try MigrationRun(tool).run()
+        }
     }
 
     /// `import-rdb --follow`: a read-only copy, as with REPLICAOF.
@@ -56,15 +60,29 @@ private struct MigrationRun {
 
     func run() throws -> Int32 {
         if tool.has("check") {
-            return try MigrationCheck(try source.connect(tool), into: target, tool).hasObstacles
-                ? ExitStatus.negative : ExitStatus.success
+            let obstacles = try MigrationCheck(try source.connect(tool), into: target, tool).obstacles
+            if tool.isJSON { tool.printJSON(document: ["obstacles": .list(obstacles.map { .text($0) })]) }
+            return obstacles.isEmpty ? ExitStatus.success : ExitStatus.negative
         }
+        try proceed()
+        if tool.isJSON { try printState() }
+        return ExitStatus.success
+    }
+
+    private func printState() throws {
+        let status = try target.status()
+        let isSwitched = status.list("switched").contains(source.order.subject)
+        tool.printJSON(document: [
+            "source": .text(source.order.address), "state": .text(status.phase?.rawValue ?? (isSwitched ? "switched" : "none")),
+            "forwarded-connections": .number(try target.forwardingClientCount()),
+            "pause-ms": .number(status.number("pause-ms")), "warnings": .list(status.list("warnings").map { .text($0) }),
+        ])
+    }
+
+    private func proceed() throws {
         var status = try target.status()
         if status.phase != nil { try joinRunningMigration(status) }
-        if tool.has("cancel") {
-            try cancel(status)
-            return ExitStatus.success
-        }
+        if tool.has("cancel") { return try cancel(status) }
         status = try target.wait("an earlier switch") { !$0.isChanging }
         if tool.has("back") {
             try goBack(status)
@@ -74,7 +92,6 @@ private struct MigrationRun {
         } else {
             try migration(status)
         }
-        return ExitStatus.success
     }
 
     private func joinRunningMigration(_ status: MigrationStatus) throws {
@@ -102,7 +119,7 @@ private struct MigrationRun {
         step(1, "check")
         if status["source"].isEmpty, !tool.has("force") { try target.requireEmpty(source.order.databases) }
         let check = try MigrationCheck(server, into: target, tool)
-        guard !check.hasObstacles || tool.has("ignore-obstacles") else {
+        guard check.obstacles.isEmpty || tool.has("ignore-obstacles") else {
             throw ToolFailure.refused("nothing was changed: remove the obstacles, or add --ignore-obstacles")
         }
         step(2, "forward")
@@ -302,7 +319,7 @@ private struct MigrationRun {
     private func confirm() -> Bool {
         if tool.has("yes") { return true }
         guard Terminal.isTerminal(0), !tool.has("no-input") else { return false }
-        Terminal.print("The source will reject the writes of direct connections. Type 'switch' to do it now: ")
+        Terminal.printError("The source will reject the writes of direct connections. Type 'switch' to do it now: ")
         return readLine() == "switch"
     }
 }

@@ -47,7 +47,7 @@ struct StrongChoice {
 
 struct MigrationCheck {
     private(set) var strong: StrongChoice
-    private(set) var hasObstacles = false
+    private(set) var obstacles: [String] = []
     private let tool: Tool
     private let source: LiveRedis
     private let target: MigrationTarget
@@ -65,7 +65,7 @@ struct MigrationCheck {
         strong = try tool.has("strong") ? StrongChoice(tool.arguments.values("strong")) : StrongChoice(status)
         let data = try SourceCheck(source, tool)
         data.print(tool)
-        hasObstacles = !data.obstacles.isEmpty
+        obstacles = data.obstacles
         for connection in source.connections {
             try checkServer(connection)
             try checkPermissions(connection)
@@ -86,7 +86,7 @@ struct MigrationCheck {
     }
 
     private mutating func report(obstacle: String) {
-        hasObstacles = true
+        obstacles.append(obstacle)
         tool.print("obstacle: \(obstacle)")
     }
 

@@ -22,6 +22,8 @@ final class ClusterGatherer {
     /// If false, no node is asked through a peer.
     var relays = true
     var limits: ClusterLimits
+    /// See `ClusterReading.connectionFlags`.
+    var connectionFlags = ""
     /// Polled while waiting, for Ctrl-C.
     var isStopped: () -> Bool = { false }
 
@@ -163,6 +165,7 @@ final class ClusterGatherer {
         members = members.filter { !hasLeft($0) }
         sortOnce()
         var reading = ClusterReading(nodes: members.map(\.reading), unaddressed: unaddressed)
+        reading.connectionFlags = connectionFlags
         reading.makeLabelsUnique()
         reading.markCutOff()
         memory.take(nodes(of: reading))

@@ -154,6 +154,8 @@ public struct ClusterReading: Equatable {
     public var nodes: [NodeReading] = []
     /// Members that the console could not query, because peers do not know their client address.
     var unaddressed: [PeerReading] = []
+    /// The flags with which the tool was connected.
+    var connectionFlags = ""
 
     /// The link from `writer` to `reader`.
     func link(reader: Int, writer: Int) -> LinkReading {
@@ -189,6 +191,23 @@ public struct ClusterReading: Equatable {
 
     public var health: ClusterHealth {
         ClusterHealth(answers: nodes.filter { !$0.condition.isSilent }.map(\.healthReports))
+    }
+
+    /// These take the flags of a connection.
+    private static let connectingCommands = [
+        "console", "undo", "report", "snapshot save", "cluster config", "cluster remove", "cluster rotate",
+        "backup run",
+    ]
+
+    /// The findings of `health`, with commands that reach the same node when they are pasted.
+    var findings: [Finding] {
+        health.findings.map { finding in
+            var finding = finding
+            for name in Self.connectingCommands where finding.remedy.command?.hasPrefix("a2 " + name) == true {
+                finding.nextStep.replace(": a2 " + name, with: ": a2 " + name + connectionFlags, maxReplacements: 1)
+            }
+            return finding
+        }
     }
 
     /// A node that does not answer may still send its findings through its peers.

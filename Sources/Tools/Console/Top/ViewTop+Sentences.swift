@@ -4,7 +4,7 @@ import A2Health
 extension ViewTop {
     /// The worst first; empty if all is well. `hasKeys`: the screen is interactive.
     func sentences(hasKeys: Bool) -> [ViewCell] {
-        let findings = reading.health.findings
+        let findings = reading.findings
         func cells(_ findings: [Finding]) -> [ViewCell] {
             findings.map { $0.sentence(nowUnixMilliseconds: unixMilliseconds) }
         }
@@ -38,7 +38,7 @@ extension ViewTop {
             let text = "\(name) has had no link with its peers\(since), and is not reachable from here"
             return ViewCell(text + "; check its machine and the network: it may still be serving clients", .bad)
         }
-        let step = "; start it again or, if its machine is lost, run a2 cluster replace \(node.label)"
+        let step = "; start it again or, if its machine is lost, see a2 help replace"
         return ViewCell(
             "\(name) is down\(since): \(reason)" + (node.id == nil || reading.answering.isEmpty ? "" : step), .bad)
     }

@@ -148,6 +148,7 @@ struct ViewInvocation {
         key = keys.first ?? []
         let gatherer = ClusterGatherer(context.endpoints, memory: context.memory)
         gatherer.isStopped = context.isStopped
+        gatherer.connectionFlags = context.connectionFlags
         questions = ClusterQuestions(gatherer: gatherer, database: context.database)
         if let limit = try milliseconds("timeout") {
             gatherer.limits = ClusterLimits(
@@ -201,8 +202,7 @@ private func status(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
     // A machine that is off answers nothing, and must not delay the answer.
     if !invocation.has("timeout") { gatherer.limits.peerConnectMilliseconds = 600 }
     while true {
-        let view = ViewStatus(
-            reading: gatherer.read(), connectionFlags: invocation.context.connectionFlags, isGate: wait != nil)
+        let view = ViewStatus(reading: gatherer.read(), isGate: wait != nil)
         // A node that does not answer may be restarting.
         guard [ExitStatus.negative, ExitStatus.network].contains(view.status),
             SystemClock.monotonicMilliseconds < deadline,

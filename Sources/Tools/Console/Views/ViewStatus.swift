@@ -6,16 +6,8 @@ import A2RESPClient
 
 struct ViewStatus: ClusterView {
     let reading: ClusterReading
-    /// The flags with which the console was connected, for the commands that it suggests.
-    var connectionFlags = ""
     /// The status is the gate of a rolling restart, which the faults of an application must not close.
     var isGate = false
-
-    /// These take the flags of a connection.
-    private static let connectingCommands = [
-        "console", "undo", "report", "snapshot save", "cluster config", "cluster remove", "cluster rotate",
-        "backup run",
-    ]
 
     var asked: [NodeReading] { reading.nodes }
 
@@ -24,15 +16,7 @@ struct ViewStatus: ClusterView {
             || reading.health.findings.contains { $0.isProblem && !(isGate && $0.code.isOfApplication) }
     }
 
-    private var findings: [Finding] {
-        reading.health.findings.map { finding in
-            var finding = finding
-            for name in Self.connectingCommands where finding.remedy.command?.hasPrefix("a2 " + name) == true {
-                finding.nextStep.replace(": a2 " + name, with: ": a2 " + name + connectionFlags, maxReplacements: 1)
-            }
-            return finding
-        }
-    }
+    private var findings: [Finding] { reading.findings }
 
     func lines(_ style: ViewStyle) -> [ViewLine] {
         func number(_ title: String, rank: Int) -> ViewColumn { ViewColumn(title: title, isRight: true, rank: rank) }

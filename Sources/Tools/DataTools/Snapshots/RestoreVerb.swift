@@ -21,7 +21,7 @@ public enum RestoreVerb {
         if let flag = ["overwrite", "db", "limit"].first(where: tool.has) {
             throw UsageError("--\(flag) needs --until TIME")
         }
-        let file = try tool.operand(0, "FILE, or --until TIME")
+        let file = try tool.operand(0, "FILE, or DIR and --until TIME")
         if SnapshotOpening.isDirectory(file) {
             throw UsageError("\(file) is a directory: give the time to restore with --until")
         }

@@ -42,12 +42,12 @@ struct UndoMoment {
             if words[0].hasPrefix("flush") {
                 guard words[0] == "flush", let number = words.count == 1 ? 1 : Int(words[1]), number > 0 else {
                     throw UsageError(
-                        "--until takes flush for the last FLUSHALL or FLUSHDB, and flush:2 for the one before")
+                        "write flush for the last FLUSHALL or FLUSHDB, and flush:2 for the one before")
                 }
                 self = .flush(number: number)
             } else if let stamp = StampText.stamp(text), !stamp.isZero {
                 guard keys.partitions.count == 1 else {
-                    throw UsageError("a stamp names a write of one key: give that key to --key, or a time to --until")
+                    throw UsageError("a stamp names a write of one key: give that key to --key, or a time instead")
                 }
                 self = .write(stamp, partition: keys.partitions.lowerBound)
             } else {

@@ -1,10 +1,10 @@
-/// `a2 undo` and `a2 snapshot restore --until`: restores the keys of a point in time into a running node or a new data directory. All
-/// checks run before the first write.
-
+/// `a2 undo` restores the keys of a point in time from a running cluster's own history. `a2 snapshot restore --until` takes
+/// them from one data directory, into any node or a new directory. All checks run before the first write.
 import A2Base
 import A2CRDT
 import A2Commands
 import A2Execution
+import A2Health
 import A2Keyspace
 import A2Migration
 import A2NodeState
@@ -30,12 +30,15 @@ public enum UndoVerb {
     }
 
     static func run(until: String, _ tool: Tool) throws -> Int32 {
+        guard let directory = tool.arguments.operands.first else {
+            throw UsageError("--until needs a data directory. For a running cluster, use: a2 undo \(until.shellWord)")
+        }
         try checkFlags(tool)
         let keys = try KeySelection(tool)
         let request = try UndoMoment.Request(until, keys)
         let target = try tool.value("into").map { try UndoTarget($0, tool) }
         try target?.waitForLog()
-        let found = try locate(request, in: tool.arguments.operands.first, keys: keys, target: target, tool: tool)
+        let found = try locate(request, in: directory, keys: keys, target: target, tool: tool)
         return try restore(found, keys: keys, into: target, tool)
     }
 
@@ -125,7 +128,7 @@ public enum UndoVerb {
     }
 
     private static let usage =
-        "use restore [DIR] --until TIME --into URI, or restore DIR --until TIME --data-dir NEW-DIR"
+        "use restore DIR --until TIME --into URI, or restore DIR --until TIME --data-dir NEW-DIR"
 
     private static func checkFlags(_ tool: Tool) throws(UsageError) {
         guard tool.has("into") != tool.has("data-dir") else { throw UsageError(usage) }
@@ -156,7 +159,7 @@ public enum UndoVerb {
         if !nodes.isEmpty {
             doubt =
                 "writes of \(nodes) around that time arrived by state transfer, merged with later ones: keys may be missing or older. "
-                + "Use the directory of \(nodes), or that node with --into"
+                + "Use the directory of \(nodes), or a2 undo with that node"
         } else if identity.leaseUnixMilliseconds < past.moment.end.unixMilliseconds,
             KeptReplication(identity.members)?.members.contains(where: { $0.node != identity.owner.node })
                 == true
@@ -195,7 +198,7 @@ public enum UndoVerb {
         if !past.absent.isEmpty {
             tool.warn(
                 "the nodes whose history was read did not hold \(past.absent.count) of the partitions at that time (\(past.absent.brief)), so their "
-                    + "keys are not restored. Run this without a directory while all nodes are up, or use a backup")
+                    + "keys are not restored. Run a2 undo while all nodes are up, or use a backup")
         }
         if plan.tallies.isEmpty {
             let place =

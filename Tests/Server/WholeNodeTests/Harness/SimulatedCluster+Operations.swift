@@ -39,10 +39,12 @@ extension SimulatedCluster {
         pass(milliseconds: 20)
         guard !client.run([["DEL"] + keys, "WAITAOF 1 0 0".words]).contains(where: \.isError) else { return }
         // With spread data, the tool fetches the history of the other nodes.
-        let directory = layout.copies == nil ? "/data" : ""
-        let line =
-            "restore \(directory) --until \(moment) --key \(prefix)* --overwrite --into \(node.machine.host):6379"
-        let (isSuccess, output) = run(.snapshot, line, on: node, main: SnapshotMain.run)
+        let selection = "\(moment) --key \(prefix)* --overwrite"
+        let address = "\(node.machine.host):6379"
+        let (isSuccess, output) =
+            layout.copies == nil
+            ? run(.snapshot, "restore /data --until \(selection) --into \(address)", on: node, main: SnapshotMain.run)
+            : run(.undo, "\(selection) --node \(address) --yes", on: node, main: SnapshotMain.undo)
         guard isSuccess else { return excuse(output, since: start) }
         let names = client.run(keys.map { ["HGET", $0, "name"] })
         if names.map(\.text) != keys { excuse("undo has restored \(names.map(\.leaves))", since: start) }
