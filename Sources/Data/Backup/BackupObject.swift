@@ -53,11 +53,10 @@ private struct BlockProtection {
         return cipher?.encrypt(content, number: number) ?? content + checksum(content)
     }
 
-    mutating func open(_ block: [UInt8]) -> [UInt8]? {
-        defer { number += 1 }
+    func open(_ block: [UInt8], verifiesChecksum: Bool = true) -> [UInt8]? {
         if let cipher { return cipher.decrypt(block, number: number) }
         let content = Array(block.dropLast(32))
-        return Array(block.suffix(32)) == checksum(content) ? content : nil
+        return !verifiesChecksum || Array(block.suffix(32)) == checksum(content) ? content : nil
     }
 
     private func checksum(_ content: [UInt8]) -> [UInt8] {
@@ -168,7 +167,8 @@ final class ObjectDecoder {
         .damaged("the object \(name) is damaged before byte \(fetchedBytes - input.count + 1)")
     }
 
-    /// Passes on verified parts only.
+    /// The parts count only once this has returned, because the seal at the end covers them. Hashing each block for its
+    /// checksum as well would take a sixth of a restore.
     func read(key: KeyPair?, _ body: (_ path: String, _ offset: Int, ByteView) throws -> Void) throws -> ObjectTimes {
         let header = try takeHeader()
         let cipher = key?.cipher(context: name, header: header)
@@ -176,7 +176,9 @@ final class ObjectDecoder {
         var protection = BlockProtection(name: name, cipher: cipher)
         let zstd = Zstd()
         while true {
-            guard let content = protection.open(try takeBlock()) else { throw damage }
+            defer { protection.number += 1 }
+            let block = try takeBlock()
+            guard let content = protection.open(block, verifiesChecksum: backup.sequence == 0) else { throw damage }
             let end: ObjectTimes? = try content.withView { content in
                 var reader = ByteReader(content)
                 let kind = BlockKind(rawValue: reader.byte())
@@ -192,7 +194,9 @@ final class ObjectDecoder {
                 var expanded = ByteBuffer()
                 guard reader.isValid, kind == .part || zstd.decompress(bytes, bytesMax: filePartBytes, into: &expanded)
                 else { throw damage }
-                try body(path, Int(number), kind == .part ? bytes : expanded.view)
+                do { try body(path, Int(number), kind == .part ? bytes : expanded.view) } catch {
+                    throw protection.open(block) == nil ? damage : error
+                }
                 return nil
             }
             guard let end else { continue }

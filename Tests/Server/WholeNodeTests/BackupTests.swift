@@ -255,6 +255,25 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A changed bit anywhere in an object is reported as damage") func changedBit() {
+        simulate(single) { cluster in
+            cluster.scheduleBackups()
+            cluster.ask(cluster[1], "SET k v")
+            cluster.awaitBackup()
+            let path = cluster.objects("full/")[0]
+            let intact = cluster.store.disk.bytes(of: path) ?? []
+            let reader = cluster.addSpareNode(mounting: cluster.store.copy())
+            // The kind, the offset and the path of the first part come first.
+            for place in [4, 5, 14] + Array(stride(from: 30, to: intact.count, by: intact.count / 12)) {
+                var damaged = intact
+                damaged[place] ^= 1
+                reader.machine.store?.put(damaged, at: path)
+                let (isSuccess, output) = cluster.backup("restore /store -o /tmp/r.a2s", on: reader)
+                cluster.expect(!isSuccess && output.contains("is damaged"), "byte \(place): \(output)")
+            }
+        }
+    }
+
     @Test("A node that was started from a snapshot sends nothing until it is told to") func staging() {
         simulate(single) { cluster in
             cluster.scheduleBackups()
