@@ -10,6 +10,7 @@ import A2Uring
 extension ClientSockets {
     /// The most input read from one connection per turn, so that a flooding client does not starve the others.
     private static var turnBytesMax: Int { 256 * 1024 }
+    private static var firstReceiveBytesMin: Int { 1024 }
 
     /// Returns false if the event needs more than a read into the query buffer.
     @inline(__always)
@@ -79,7 +80,9 @@ extension ClientSockets {
 
     @inline(__always)
     private func reserveQuery(_ connection: UnsafeMutablePointer<ClientConnection>) -> Int {
-        connection.pointee.query.reserve(ClientConnection.receiveBytesMin)
+        // The buffer grows only for a client that fills it, because a pool has thousands that never do.
+        connection.pointee.query.reserve(
+            connection.pointee.query.isEmpty ? Self.firstReceiveBytesMin : ClientConnection.receiveBytesMin)
         return min(connection.pointee.query.writableCount, Self.turnBytesMax)
     }
 
