@@ -252,6 +252,9 @@ struct QueryBuilder {
                 "Error parsing vector similarity query: query vector blob size (\(blob.count)) does not match index's "
                     + "expected size (\(format.blobBytes)).")
         }
+        guard components.allSatisfy(\.isFinite) else {
+            throw SearchError("ERR the query vector has a component that is NaN or infinite")
+        }
         guard query.vectors.count < Self.vectorCountMax else {
             throw SearchError("ERR the query has more than \(Self.vectorCountMax) vectors")
         }
