@@ -9,8 +9,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// `limit`, or the ceiling of `MemoryPressure` while that is lower.
     private let enforcedLimit = Atomic<Int>(0)
     private let ceiling = Atomic<Int>(.max / 2)
-    /// Writes and merges wait until the resident memory has fallen.
-    public let isPressed = Atomic<Bool>(false)
+    private let pressureLevel = Atomic(MemoryPressure.Level.calm)
     private let consumerBytes = Guarded<[MemoryShares.Consumer: Int]>([:])
     /// See `MemoryShares`.
     private let mergedLimit = Atomic<Int>(.max / 2)
@@ -59,6 +58,12 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// Memory of keys, values and tables in all partitions: exact under a limit, otherwise as of the last upkeep.
     public var dataBytes: Int { data.load(ordering: .relaxed) }
 
+    @inline(__always)
+    public var pressure: MemoryPressure.Level { pressureLevel.load(ordering: .relaxed) }
+
+    /// Makes writes and merges wait until the next reading of the pressure, unless they are refused anyway.
+    public func holdWrites() { if pressure != .full { pressureLevel.store(.holding, ordering: .relaxed) } }
+
     public var evictionPolicy: EvictionPolicy {
         EvictionPolicy(rawValue: policy.load(ordering: .relaxed)) ?? .noEviction
     }
@@ -105,7 +110,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// Strong keys are never evicted. Under an eviction policy the node is always near its limit, so their writes are
     /// refused only once evicting CRDT keys has stopped making room.
     public var isFullForStrongKeys: Bool {
-        isOverLimit && (!makesRoom || isOutOfBounds)
+        pressure == .full || isOverLimit && (!makesRoom || isOutOfBounds)
     }
 
     private var isOutOfBounds: Bool { dataBytes - enforcedBytes > min(limitBytes / 8, ceilingBytes - enforcedBytes) }
@@ -132,7 +137,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// For code that cannot evict because it holds partitions. A full cache is above its limit most of the time, since
     /// other loops and peers write too, and is short of memory only if eviction has failed.
     public var isExhausted: Bool {
-        isOverLimit && !canSpill && (evictionPolicy == .noEviction || hasEvictionFailed.load(ordering: .relaxed))
+        if pressure == .full { return true }
+        return isOverLimit && !canSpill && (evictionPolicy == .noEviction || hasEvictionFailed.load(ordering: .relaxed))
     }
 
     public func noteEviction(hasFailed: Bool) {
@@ -154,11 +160,11 @@ public struct MemoryBudget: ~Copyable, Sendable {
 
     /// Whether the peers have brought the data to the most that the process can hold.
     @inline(__always)
-    public var isFullOfMerges: Bool { dataBytes > mergedBytesMax }
+    public var isFullOfMerges: Bool { dataBytes > mergedBytesMax || pressure == .full }
 
     /// Whether the node makes room for what its peers send. Values that wait to settle count as room, because only the
     /// messages of the peers settle them.
-    public var makesRoomForPeers: Bool { makesRoom && !isExhausted || isFullOfUnsettledValues }
+    public var makesRoomForPeers: Bool { makesRoom && !isExhausted || isFullOfUnsettledValues && pressure != .full }
 
     /// How much more data the peers may add; negative beyond the limit.
     public var roomForPeersBytes: Int { makesRoomForPeers ? .max / 2 : mergedBytesMax - dataBytes }
@@ -171,6 +177,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// has lowered the ceiling already.
     public func admitsState(bytes: Int, isStaged: Bool = false) -> Bool {
         let limit = mergedLimit.load(ordering: .relaxed)
+        if pressure == .full { return bytes < limit / 16384 }
         let room = limit - dataBytes
         return bytes <= roomForPeersBytes || isStaged && bytes <= room || bytes < limit / 1024 && -room < limit / 32
     }
@@ -274,7 +281,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
 
     /// A node without `maxmemory` gets `impliedBytes` as its limit. Returns whether it has.
     func adopt(_ pressure: MemoryPressure, impliedBytes: Int?) -> Bool {
-        isPressed.store(pressure.holdsWrites, ordering: .relaxed)
+        pressureLevel.store(pressure.level, ordering: .relaxed)
         return consumerBytes.withLock { _ in
             let implied = limitBytes == 0 ? impliedBytes : nil
             if let implied { limit.store(implied, ordering: .relaxed) }

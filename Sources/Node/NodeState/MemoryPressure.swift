@@ -3,8 +3,10 @@
 /// The shares bound each consumer, but not their sum, and not what the allocators waste. So the process measures itself.
 /// All that is not data lowers the *ceiling* of the data, at which a node evicts, spills or refuses as at `maxmemory`.
 /// That acts only as fast as freed memory returns to the system, so near the limit writes and merges wait for a moment.
+/// If the process grows all the same, it takes no more data at all, whatever its eviction policy.
 import A2Base
 import A2Options
+import Synchronization
 
 public struct MemoryPressure {
     public struct Reading {
@@ -19,11 +21,22 @@ public struct MemoryPressure {
         public init() {}
     }
 
+    /// What the other threads have to do. Upkeep gets most of a loop's time at every level but `calm`.
+    public enum Level: UInt8, AtomicRepresentable, Sendable {
+        case calm, near
+        /// Writes and merges wait.
+        case holding
+        /// Writes that add data get OOM, and the data of peers is left to a later state transfer.
+        case full
+    }
+
     private enum State {
         case calm
         case holding(untilMilliseconds: Int64)
         /// Waiting has not brought the memory below this, so only a further growth makes writes wait again.
         case short(residentBytes: Int)
+        /// A third of the reserve is gone. A longer wait would end the links, so what adds data is refused instead.
+        case full
     }
 
     private var state = State.calm
@@ -39,21 +52,32 @@ public struct MemoryPressure {
 
     public init() {}
 
-    public var holdsWrites: Bool { if case .holding = state { true } else { false } }
+    public var level: Level {
+        switch state {
+        case .calm: marginBytes > 0 ? .near : .calm
+        case .short: .near
+        case .holding: .holding
+        case .full: .full
+        }
+    }
 
     public mutating func note(_ reading: Reading, _ shares: MemoryShares, nowMilliseconds now: Int64) {
         let resident = reading.residentBytes
         let reserveBytes = shares.processBytes - shares.residentBytesMax
+        let isFull = resident > shares.residentBytesMax + reserveBytes / 3
         switch state {
         case _ where resident <= shares.residentBytesMax: state = .calm
-        case .holding(let until): if now >= until { state = .short(residentBytes: resident) }
+        case .holding(let until): if now >= until { state = isFull ? .full : .short(residentBytes: resident) }
+        case .full:
+            if resident <= shares.residentBytesMax + reserveBytes / 8 { state = .short(residentBytes: resident) }
         case .short(let former) where resident <= former + reserveBytes / 8:
             state = .short(residentBytes: min(former, resident))
         case .calm, .short: state = .holding(untilMilliseconds: now + Self.holdMilliseconds)
         }
         // Eviction leaves holes at first. Counting them would evict more for each key that is evicted.
         var overheadBytes = resident - reading.usedBytes
-        if case .short = state {} else { overheadBytes -= reading.reclaimableBytes }
+        let isLasting = if case .short = state { true } else { level == .full }
+        if !isLasting { overheadBytes -= reading.reclaimableBytes }
         // The largest margin takes a minute to fade.
         let passedMilliseconds = Int(min(max(now - exchange(&notedMilliseconds, with: now), 0), 1000))
         let change = reading.wasOverLimit ? reserveBytes / 8 : -reserveBytes / 30_000 * passedMilliseconds
@@ -61,8 +85,7 @@ public struct MemoryPressure {
         let fittingBytes = shares.residentBytesMax - reserveBytes / 4 - marginBytes - max(overheadBytes, 0)
         // An evicted key is lost in every region, so no passing buffer may take more than a quarter of the data.
         let sparedBytes = shares.largestMaxmemoryBytes / 4 * 3
-        if case .short = state { sparesData = false }
-        if resident > shares.residentBytesMax + reserveBytes / 4 { sparesData = false }
+        if isLasting || resident > shares.residentBytesMax + reserveBytes / 4 { sparesData = false }
         if fittingBytes >= sparedBytes { sparesData = true }
         ceilingBytes = max(fittingBytes, sparesData ? sparedBytes : 0, shares.processBytes / 4)
     }

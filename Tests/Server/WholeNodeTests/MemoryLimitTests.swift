@@ -51,7 +51,7 @@ import Testing
             }
             cluster.ask(cluster[1], "SET k v")
             cluster.expect(enforcedMegabytes() == 773, "the limit of the data is \(enforcedMegabytes())")
-            cluster[1].process?.residentBytes = 1000 << 20
+            cluster[1].process?.residentBytes = 970 << 20
             cluster.pass(milliseconds: 300)
             cluster.expect(milliseconds(of: "GET k") < 50, "a read waits")
             cluster.expect(500...1200 ~= milliseconds(of: "SET k w"), "a write does not wait, or for too long")
@@ -60,6 +60,24 @@ import Testing
             cluster[1].process?.residentBytes = 0
             cluster.pass(milliseconds: 300)
             cluster.expect(enforcedMegabytes() == 773, "the limit of the data stays at \(enforcedMegabytes())")
+        }
+    }
+
+    @Test("A cache that keeps growing takes no data from clients or peers, and catches up later") func fullProcess() {
+        simulate(Layout(regions: [2], options: ["memory-limit=1gb", "maxmemory-policy=allkeys-lru"])) { cluster in
+            cluster.ask(cluster[1], "MSET kept v deleted v")
+            cluster[1].process?.residentBytes = 1000 << 20
+            cluster.pass(milliseconds: 1500)
+            cluster.expect("SET k v", at: 1, gives: "OOM")
+            cluster.expect("DEL deleted", at: 1, gives: "1")
+            cluster.ask(cluster[2], "SET large " + String(repeating: "v", count: 200_000))
+            cluster.pass(milliseconds: 8000)
+            cluster.expect("EXISTS kept large", at: 1, gives: "1")
+            cluster.expect(cluster.ask(cluster[2], "A2.HEALTH").leaves.contains("merge-stalled"), "there is no finding")
+            cluster.expect("CONFIG SET memory-limit 900mb", at: 1, gives: "ERR")
+            cluster[1].process?.residentBytes = 0
+            cluster.awaitEqualData(milliseconds: 60_000)
+            cluster.expect("EXISTS kept large deleted", at: 1, gives: "2")
         }
     }
 

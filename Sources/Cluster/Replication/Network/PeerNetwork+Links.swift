@@ -229,7 +229,8 @@ extension PeerNetwork {
             } else if silence > settings.timing.linkSilenceMilliseconds, let peer = link.peer {
                 let advice =
                     link.wasPausedForLog
-                    ? "This node stopped reading because its log is behind. If this repeats, check this node's disk"
+                    ? "This node stopped reading because its log is behind, or it is at memory-limit. If this "
+                        + "repeats, check this node's disk and memory"
                     : "If this repeats, check the network and that node's load"
                 log(
                     .warning, "no data from \(peer.logName) for \(silence) ms: closing the link to reconnect. \(advice)"

@@ -49,7 +49,9 @@ let resourceRules: [FindingRule] = [
         nextStep: "raise memory-limit on each node, or delete keys through each; see what fills it: a2 console :memory"
     ) { facts in
         let waiting = facts.node.memory.unmergedBytes.load(ordering: .relaxed)
-        let amount = waiting > 0 ? ", and needs at least \(String(humanBytes: waiting)) more" : ""
+        let dataLimitBytes = MemoryShares.limitBytes(forData: facts.node.memory.dataBytes + waiting)
+        let neededBytes = max(dataLimitBytes, facts.settings.memoryShares.processBytes + waiting)
+        let amount = waiting > 0 ? ", and needs a memory-limit of at least \(neededBytes >> 20 + 2)mb" : ""
         return .when(
             waiting > 0 || facts.node.memory.stallsPeers && facts.node.memberNodes.count > 1,
             "it takes no data from its peers, with \(facts.memoryText)\(amount)")
@@ -206,7 +208,7 @@ let resourceRules: [FindingRule] = [
 ]
 
 private let memoryAdvice =
-    "raise maxmemory, choose a maxmemory-policy, or delete keys; see what fills it: a2 console :memory"
+    "raise maxmemory and any memory-limit, choose a maxmemory-policy, or delete keys; see what fills it: a2 console :memory"
 private let diskAdvice = "free space in the file system of its data directory, enlarge it, or delete keys"
 
 private func withoutCode(_ error: String) -> String { String(error.drop { $0 != " " }.dropFirst()) }

@@ -44,6 +44,7 @@ extension Executor {
     /// Frees memory until usage is under the limit. Returns true if nothing can be freed.
     public mutating func isOutOfMemory() -> Bool {
         guard node.memory.limitBytes > 0 else { return false }
+        if node.memory.pressure == .full { return true }
         if !unindexed.isEmpty { indexWrittenKeys() }
         if node.memory.hasTier, keyspaces.scope == nil, spill(downTo: .writer) != .stuck { return false }
         guard node.memory.isOverLimit else { return false }
@@ -107,7 +108,7 @@ extension Executor {
         var futileCount = 0
         // The ceiling can fall by a hundred megabytes at once, and this thread also sends the heartbeats.
         for _ in 0..<16384 {
-            guard node.memory.isFullOfMerges, futileCount < 16 else { break }
+            guard node.memory.dataBytes > node.memory.mergedBytesMax, futileCount < 16 else { break }
             probe("the thread of the peers evicts")
             futileCount = (evictOne() ?? 0) > 0 ? 0 : futileCount + 1
         }

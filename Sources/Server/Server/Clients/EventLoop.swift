@@ -184,7 +184,7 @@ final class EventLoop {
                 holdsWrites = true
             }
         }
-        awaitsOnlyMemory = !holdsWrites && node.memory.isPressed.load(ordering: .relaxed)
+        awaitsOnlyMemory = !holdsWrites && node.memory.pressure == .holding
         if awaitsOnlyMemory { holdsWrites = true }
     }
 

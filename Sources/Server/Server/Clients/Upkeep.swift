@@ -30,6 +30,7 @@ struct Upkeep {
     /// Upkeep may take this much of a tick, and this much at a stretch.
     private static var tickBudgetMicroseconds: Int64 { 25_000 }
     private static var sliceMicroseconds: Int64 { 800 }
+    private static var pressedFactor: Int64 { 4 }
 
     init(loopIndex: Int, loopCount: Int) {
         self.loopIndex = loopIndex
@@ -61,7 +62,9 @@ struct Upkeep {
         let startNanoseconds = SystemClock.monotonicNanoseconds
         let startTicks = SystemClock.ticks
         var elapsed: Int64 = 0
-        while elapsed < Self.sliceMicroseconds, hasWork {
+        // Only upkeep turns evicted keys into free pages, so near memory-limit it must outrun the writers.
+        let factor = executor.node.memory.pressure == .calm ? 1 : Self.pressedFactor
+        while elapsed < factor * Self.sliceMicroseconds, hasWork {
             isSpilling = isSpilling && executor.spillExcess()
             isEvicting = isEvicting && mayEvict && executor.evictExcess()
             if nextPartition < Slots.partitionCount, !executor.maintain(nextPartition, bucketsMax: 128) {
@@ -72,7 +75,7 @@ struct Upkeep {
             elapsed = (SystemClock.monotonicNanoseconds - startNanoseconds) / 1000
         }
         spentMicroseconds += elapsed
-        isBehind = hasWork && spentMicroseconds < Self.tickBudgetMicroseconds
+        isBehind = hasWork && spentMicroseconds < factor * Self.tickBudgetMicroseconds
         // LATENCY's expire-cycle: how long this slice kept clients waiting.
         executor.node.statistics.noteEvent(
             .expireCycle, ticks: SystemClock.ticks &- startTicks,

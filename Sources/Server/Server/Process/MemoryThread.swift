@@ -59,14 +59,17 @@ final class MemoryThread: Sendable {
         var dueMilliseconds: Int64 = 0
         var readingMilliseconds: Int64 = 0
         while true {
-            while !pressure.holdsWrites, spans.populateAhead() || tables.populateAhead() {}
+            // Fast writers could keep this thread from its next reading.
+            while [.calm, .near].contains(pressure.level), SystemClock.monotonicMilliseconds < readingMilliseconds,
+                spans.populateAhead() || tables.populateAhead()
+            {}
             let now = SystemClock.monotonicMilliseconds
             if now >= readingMilliseconds {
                 let reading = read(node, shares, &heap)
-                let wasHolding = node.memory.isPressed.load(ordering: .relaxed)
+                let wasHolding = node.memory.pressure == .holding
                 pressure.note(reading, shares, nowMilliseconds: now)
                 node.adopt(pressure, residentBytes: reading.residentBytes, shares)
-                if wasHolding, !pressure.holdsWrites { onRoom() }
+                if wasHolding, pressure.level != .holding { onRoom() }
                 readingMilliseconds =
                     now + Int64(MemoryPressure.pauseMilliseconds(residentBytes: reading.residentBytes, shares))
             }
@@ -81,7 +84,13 @@ final class MemoryThread: Sendable {
                     piece.baseAddress.map { HugePages.populate($0, piece.count) }
                 }
                 let usedBytes = node.memory.usedAndPeakBytes().used
-                heap.step(usedBytes: usedBytes, nowMilliseconds: now, trim: ProcessFacts.trimHeap) {
+                heap.step(usedBytes: usedBytes, nowMilliseconds: now) {
+                    if ProcessFacts.residentBytes > shares.nearResidentBytes {
+                        node.memory.holdWrites()
+                        readingMilliseconds = now
+                    }
+                    ProcessFacts.trimHeap()
+                } unaccountedBytes: {
                     ProcessFacts.residentBytes - usedBytes - node.memory.arenas.unusedBytes - freeBytes
                         - node.backlog.residentBytes
                 }
@@ -95,18 +104,16 @@ final class MemoryThread: Sendable {
     private func read(_ node: Node, _ shares: MemoryShares, _ heap: inout HeapTrimming) -> MemoryPressure.Reading {
         var reading = MemoryPressure.Reading()
         reading.residentBytes = ProcessFacts.residentBytes
-        if reading.residentBytes > 2 * shares.residentBytesMax - shares.processBytes {
+        if reading.residentBytes > shares.nearResidentBytes {
             RawFile.releaseAllPages()
             reading.residentBytes = ProcessFacts.residentBytes
         }
         if reading.residentBytes > shares.residentBytesMax {
             reading.wasOverLimit = true
+            // Returning memory can take longer than the writers need for the rest of it.
+            node.memory.holdWrites()
             purgeAll()
-            heap.hurry(now: { SystemClock.monotonicMilliseconds }) {
-                // A trim can take longer than the writers need for the rest of the memory.
-                node.memory.isPressed.store(true, ordering: .relaxed)
-                ProcessFacts.trimHeap()
-            }
+            heap.hurry(now: { SystemClock.monotonicMilliseconds }, trim: ProcessFacts.trimHeap)
             reading.residentBytes = ProcessFacts.residentBytes
         }
         reading.usedBytes = node.memory.usedAndPeakBytes().used

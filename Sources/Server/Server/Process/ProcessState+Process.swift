@@ -235,6 +235,14 @@ extension NodeIdentity {
 
 extension Settings {
     fileprivate func objectionToMemory(changing changed: [Option]) -> ChangeError? {
+        if changed.contains(.memoryLimit), case let resident = ProcessFacts.residentBytes,
+            1..<max(resident, 1) ~= integer(.memoryLimit)
+        {
+            return .refused(
+                Option.memoryLimit.name,
+                reason: "the process has \(String(humanBytes: resident)) already: first lower maxmemory, or delete keys"
+            )
+        }
         guard let option = changed.first(where: { $0 == .maxmemory || $0 == .memoryLimit }),
             let shortage = memoryShares.shortage, shortage.isFatal
         else { return nil }

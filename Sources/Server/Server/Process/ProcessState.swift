@@ -128,7 +128,7 @@ final class ProcessState: Sendable {
 
     /// The log, the tier or the return of free memory is so far behind that nothing more is read from peers.
     var isLogBehind: Bool {
-        if node.memory.isPressed.load(ordering: .relaxed) { return true }
+        if node.memory.pressure == .holding { return true }
         guard let log else { return false }
         if log.isBehind(node.backlog) || node.memory.awaitsTier { return true }
         guard node.diskGate != nil else { return false }

@@ -36,6 +36,9 @@ public struct MemoryShares: Sendable {
     /// for an administrator.
     public var residentBytesMax: Int { processBytes - min(processBytes / 18 + 8 << 20, processBytes / 8) }
 
+    /// Above this resident size, the process could reach its limit before it next measures itself.
+    public var nearResidentBytes: Int { 2 * residentBytesMax - processBytes }
+
     /// The large consumers of memory besides the data and the clients. Each waits, or gives up, at its share.
     public enum Consumer: String, CaseIterable, Sendable {
         /// The unsent output of one link, and the frames of all links that wait for a gap to be filled.
@@ -82,9 +85,11 @@ public struct MemoryShares: Sendable {
         let neededBytes = Self.limitBytes(forData: maxmemory)
         let lower =
             largestMaxmemoryBytes >> 20 > 0 ? "set maxmemory to at most \(largestMaxmemoryBytes >> 20)mb, or " : ""
+        // A percentage would grow with the limit.
+        let fixed = if case .text = settings[.maxmemory] { " and a maxmemory of \(maxmemory >> 20)mb" } else { "" }
         return (
             "the data leaves too little room for buffers in a process of \(String(humanBytes: processBytes)): "
-                + "\(lower)give it \(neededBytes >> 20 + 2)mb", isExplicit
+                + "\(lower)give it \(neededBytes >> 20 + 2)mb\(fixed)", isExplicit
         )
     }
 }

@@ -29,6 +29,8 @@ enum Fault: CaseIterable, Sendable {
     case tightMemory
     /// Buffers take the process to its limit of memory, so that writes and merges wait.
     case memoryPressure
+    /// Buffers take the reserve too, so that the node refuses writes and the data of its peers.
+    case fullProcess
     /// A clock is wrong by seconds, a day ahead, or an hour behind.
     case clockStep, clockLeap, clockBehind
     /// See `SimulatedCluster+Operations`.
@@ -106,6 +108,7 @@ extension SimulatedCluster {
             disturbLink(of: node, with: fault, milliseconds: milliseconds)
         case .tightMemory: tightenMemory(of: node, milliseconds: milliseconds)
         case .memoryPressure: pressMemory(of: node, milliseconds: milliseconds)
+        case .fullProcess: fillProcess(of: node, milliseconds: milliseconds)
         case .undialable: banDials(to: node, milliseconds: milliseconds)
         case .stalledDisk, .slowDisk, .fullDisk, .clockStep, .clockLeap, .clockBehind:
             disturbMachine(of: node, with: fault, milliseconds: milliseconds)
@@ -335,11 +338,22 @@ extension SimulatedCluster {
         disturbing(.singleNode, isolated: [node]) {
             let limitBytes = Int(info(node, "memory").integer("a2_memory_limit") ?? 0)
             for step in 0...milliseconds / 1500 {
-                node.process?.residentBytes = limitBytes - limitBytes / 40 + min(step, 3) * limitBytes / 200
+                node.process?.residentBytes = limitBytes - limitBytes / 19 + min(step, 1) * limitBytes / 100
                 pass(milliseconds: min(milliseconds, 1500))
             }
             node.process?.residentBytes = 0
             pass(milliseconds: 300)
+        }
+    }
+
+    /// As on a full disk, the node fails the writes that others forward to it too.
+    private func fillProcess(of node: SimulatedNode, milliseconds: Int) {
+        disturbing(.widespread, stopped: [node]) {
+            node.process?.residentBytes = Int(info(node, "memory").integer("a2_memory_limit") ?? 0) / 100 * 99
+            pass(milliseconds: 1200 + milliseconds)
+            node.process?.residentBytes = 0
+            // The states that did not fit are requested again.
+            pass(milliseconds: 6000)
         }
     }
 

@@ -23,6 +23,7 @@ struct Scenario: Sendable {
 
     func run(seed: UInt64, mutations: Mutations = Mutations()) -> SimulatedCluster.Outcome {
         SimulatedCluster.run(layout, seed: seed, mutations: mutations) { cluster in
+            cluster.fillsProcess = faults.joined().contains { $0.fault == .fullProcess }
             cluster.serving(clients, thinkMilliseconds: thinkMilliseconds) {
                 cluster.pass(milliseconds: 1500)
                 for group in faults { Self.run(group, on: cluster) }

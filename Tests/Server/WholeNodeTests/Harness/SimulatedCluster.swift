@@ -64,6 +64,8 @@ final class SimulatedCluster {
     var lostCount = 0
     /// Whether an operator adopts and releases the keys of `Service.converted`.
     var hasConversions = false
+    /// The scenario has the fault `fullProcess`.
+    var fillsProcess = false
     /// Runs on the thread of the node that has reached the probe.
     var onProbe: ((SimulatedNode, String) -> Void)?
     private(set) var nodes: [SimulatedNode] = []

@@ -10,7 +10,7 @@ import A2RESPClient
 /// Writes of every type by a restricted user, of which none may be lost, doubled or torn.
 final class LedgerWorkload: ClientWorkload {
     private let cluster: SimulatedCluster
-    private let board = ChaosBoard()
+    private let board: ChaosBoard
     /// The ledger at recent times, the oldest first.
     private var past: [(milliseconds: Int64, entries: [LedgerKey: [Int: ExpectedEffect]])] = []
     private var forgivenLosses = 0
@@ -19,6 +19,7 @@ final class LedgerWorkload: ClientWorkload {
 
     init(on cluster: SimulatedCluster) {
         self.cluster = cluster
+        board = ChaosBoard(hasMemoryFaults: cluster.fillsProcess)
         cluster.ask(cluster[1], "ACL SETUSER \(ChaosSlot.user) on >\(Self.password) ~\(LedgerKey.prefix)* +@all")
         for node in cluster.members { cluster.ask(node, "AUTH \(ChaosSlot.user) \(Self.password)") }
         cluster.pass(milliseconds: cluster.layout.fsync == "always" ? 0 : 1500)
@@ -74,7 +75,7 @@ final class LinearizableWorkload: ClientWorkload {
 
     init(on cluster: SimulatedCluster) {
         self.cluster = cluster
-        setup.hasMemoryFaults = cluster.layout.evictionPolicy != nil
+        setup.hasMemoryFaults = cluster.layout.evictionPolicy != nil || cluster.fillsProcess
     }
 
     private func client(at node: SimulatedNode) -> CheckedClient {
