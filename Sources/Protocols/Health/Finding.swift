@@ -32,7 +32,9 @@ public struct Finding: Equatable, Sendable {
         public var isSymptom: Bool { Self.symptoms.contains(self) }
 
         /// The application causes it, so it is no reason to delay the restart of the next node.
-        public var isOfApplication: Bool { ["conflicts", "cache-thrashing", "logins-failing", "client-stuck"].contains(self) }
+        public var isOfApplication: Bool {
+            ["conflicts", "cache-thrashing", "logins-failing", "client-stuck"].contains(self)
+        }
 
         private static let symptoms: Set<Code> = [
             "clients-waiting", "commands-failing", "no-quorum", "voter-down", .partitionsUnavailable, "copies-missing",

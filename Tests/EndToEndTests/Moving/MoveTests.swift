@@ -20,7 +20,8 @@ extension EndToEnd {
         @Test(
             "Clients work through the cluster before and after a switch",
             arguments: [
-                "sessions", "users", "second_source", "other_databases", "json_output", "lost_keys", "definitions", "redis_cluster",
+                "sessions", "users", "second_source", "other_databases", "json_output", "lost_keys", "definitions",
+                "redis_cluster",
                 "sentinel", "missing_events", "missing_evictions", "changing_keys", "without_unblock",
                 "forwarded_scripts",
             ])

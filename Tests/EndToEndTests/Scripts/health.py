@@ -365,10 +365,27 @@ def clock_behind():
     return seconds
 
 
+def closed_client_port():
+    """The second node no longer listens where its peer knows it, which is what a firewall looks like from here."""
+    first, second = start()
+    assert second.call("CONFIG SET bind 127.0.0.2") == b"OK"
+    began = time.monotonic()
+    shown = a2(f"status -p {first.port}").stdout
+    assert re.search(r"node-2: not reachable from here.*check\s+the\s+firewall", shown, re.S), shown
+    return time.monotonic() - began
+
+
+def closed_peer_port():
+    (first,) = start(1)
+    Node(f"--peer 127.0.0.1:{first.peer_port} --advertise 127.0.0.1:{free_port()}", 2)
+    return expect(first, "peer-port-closed", "node-2", status=0)
+
+
 def incidents():
     for incident in (dead_node, memory_full, full_cache, hot_key, big_key, failing_commands, refusing_node, certificate,
                      lost_quorum, lag, slow_commands, slow_script, differing_settings, paused_node, slow_strong_writes,
-                     crowded_node, slow_subscriber, stuck_subscriber, unread_replies, wrong_password, thrashing_cache, flush, lost_directory, flapping_link, clock_behind):
+                     crowded_node, slow_subscriber, stuck_subscriber, unread_replies, wrong_password, thrashing_cache, flush, lost_directory, flapping_link, clock_behind,
+                     closed_client_port, closed_peer_port):
         seconds = incident()
         print(f"{incident.__name__}: {seconds:.1f} s", flush=True)
         assert seconds <= DETECTION_SECONDS_MAX

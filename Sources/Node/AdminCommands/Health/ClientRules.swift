@@ -37,12 +37,14 @@ let clientRules: [FindingRule] = [
         meaning: "A client, such as a subscriber or a forgotten MONITOR, has read none of its output for five seconds.",
         nextStep: "restart that client, or close its connection with CLIENT KILL"
     ) { facts in
-        guard let reader = facts.readings.stuckReader, case let age = facts.steadyMilliseconds - reader.sinceMilliseconds,
+        guard let reader = facts.readings.stuckReader,
+            case let age = facts.steadyMilliseconds - reader.sinceMilliseconds,
             age >= 5000
         else { return [] }
         return [
             Observation(
-                evidence: "the client at \(reader.address) does not read, and \(String(humanBytes: reader.unsentBytes)) wait for it",
+                evidence:
+                    "the client at \(reader.address) does not read, and \(String(humanBytes: reader.unsentBytes)) wait for it",
                 nextStep: "restart that client, or close it, which discards its unread messages: "
                     + facts.console("CLIENT KILL ID \(reader.id)"), ageMilliseconds: age)
         ]

@@ -7,6 +7,7 @@ import A2Health
 import A2Keyspace
 import A2Membership
 import A2NodeState
+import A2Options
 
 let replicationRules: [FindingRule] = [
     FindingRule(

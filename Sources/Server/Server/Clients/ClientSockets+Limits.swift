@@ -106,7 +106,9 @@ extension ClientSockets {
         connection.pointee.countMemory(on: node)
         if node.memory.areClientsOverLimit, connection.pointee.countedBytes > 0 { closeSlowestReader() }
         census.noteOutput(bytes: pending)
-        if connection.pointee.unreadSinceMilliseconds == 0 { connection.pointee.unreadSinceMilliseconds = steadyMilliseconds }
+        if connection.pointee.unreadSinceMilliseconds == 0 {
+            connection.pointee.unreadSinceMilliseconds = steadyMilliseconds
+        }
         let limit = connection.pointee.outputLimit(limits.output)
         if connection.pointee.floodsUnauthenticated || limit.hardBytes > 0 && pending > limit.hardBytes {
             return giveUp(connection)

@@ -73,9 +73,11 @@ private struct MigrationRun {
         let status = try target.status()
         let isSwitched = status.list("switched").contains(source.order.subject)
         tool.printJSON(document: [
-            "source": .text(source.order.address), "state": .text(status.phase?.rawValue ?? (isSwitched ? "switched" : "none")),
+            "source": .text(source.order.address),
+            "state": .text(status.phase?.rawValue ?? (isSwitched ? "switched" : "none")),
             "forwarded-connections": .number(try target.forwardingClientCount()),
-            "pause-ms": .number(status.number("pause-ms")), "warnings": .list(status.list("warnings").map { .text($0) }),
+            "pause-ms": .number(status.number("pause-ms")),
+            "warnings": .list(status.list("warnings").map { .text($0) }),
         ])
     }
 
