@@ -10,6 +10,17 @@ import Testing
 @Suite(.longRunning, .needsDebugBuild) struct ClockTests {
     private static let dayMilliseconds: Int64 = 86_400_000
 
+    @Test("A node whose input is minutes behind does not blame its clock") func queuedHeartbeats() {
+        simulate(Layout(regions: [2])) { cluster in
+            for seconds in 1...130 {
+                cluster.ask(cluster[1], "A2.LINK 2 DELAY \(seconds * 1000)")
+                cluster.pass(milliseconds: 1000)
+            }
+            cluster.pass(milliseconds: 135_000)
+            cluster.expect("SET k v", at: 1, gives: "OK")
+        }
+    }
+
     @Test("Beside a peer whose clock is ahead, no stamp is beyond the lease on the disk") func peerAhead() {
         simulate(Layout(regions: [2]), mutation: ServerFaults.leasesByWallClock, symptom: "lease") { cluster in
             cluster[2].machine.wallOffsetMilliseconds += 20_000

@@ -51,3 +51,29 @@ extension PeerNetwork {
         )
     }
 }
+
+/// How long the heartbeats of one link have waited behind its data.
+///
+/// A node that is a minute behind its peers would otherwise take their old heartbeats for their clocks, and reject writes
+/// because its own seems ahead. A queue keeps the times in order, whereas a clock that is set back does not.
+struct HeartbeatDelay {
+    private var last: (sentUnixMilliseconds: Int64, heardMilliseconds: Int64)?
+    private var delayMilliseconds: Int64 = 0
+
+    /// A clock that is being slewed loses up to one part in this many.
+    private static let slewDivisor: Int64 = 60
+
+    /// Returns the delay beyond that of the fastest heartbeat.
+    mutating func note(unixMilliseconds: Int64, _ now: Moment) -> Int64 {
+        let sent = min(max(unixMilliseconds, 0), 1 << 44)
+        if let last, sent >= last.sentUnixMilliseconds {
+            let passed = now.monotonicMilliseconds - last.heardMilliseconds
+            let growth = passed - passed / Self.slewDivisor - (sent - last.sentUnixMilliseconds)
+            delayMilliseconds = max(delayMilliseconds + growth, 0)
+        } else {
+            delayMilliseconds = 0
+        }
+        last = (sent, now.monotonicMilliseconds)
+        return delayMilliseconds
+    }
+}

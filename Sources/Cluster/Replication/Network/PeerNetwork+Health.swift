@@ -136,9 +136,12 @@ extension PeerNetwork {
     func observe(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
         link.isShutOut = heartbeat.isShutOut
-        let trip = detector.roundTrip(with: peer.replica)?.milliseconds
+        // A longer round trip is due to a queue, which may be in either direction.
+        let trip = min(detector.roundTrip(with: peer.replica)?.milliseconds ?? 0, 2000)
+        let delay = link.receiving.heartbeatDelay.note(unixMilliseconds: heartbeat.unixMilliseconds, now)
         clockGuard?.heard(
-            peer.replica, unixMilliseconds: heartbeat.unixMilliseconds, roundTripMilliseconds: trip, now)
+            peer.replica, unixMilliseconds: heartbeat.unixMilliseconds,
+            roundTripMilliseconds: max(trip, 2 * delay), now)
         detector.heard(from: peer.replica, incarnation: heartbeat.detectorIncarnation, now)
         change(peer.replica) { $0.memoryLimitBytes = heartbeat.memoryLimitBytes }
         for report in heartbeat.reports {

@@ -87,6 +87,7 @@ extension PeerLink {
         /// The monotonic time at which that count last grew, or a piece of a large frame arrived.
         var appliedMilliseconds = Int64.min
         var echoUnixMilliseconds: Int64 = 0
+        var heartbeatDelay = HeartbeatDelay()
         /// The stream was resumed where it broke off, or version vectors have been compared since it began. Any missing
         /// write of the peer is then requested or in flight.
         var isResumed = false
