@@ -60,7 +60,13 @@ private struct MigrationRun {
 
     func run() throws -> Int32 {
         if tool.has("check") {
-            let obstacles = try MigrationCheck(try source.connect(tool), into: target, tool).obstacles
+            var obstacles = try MigrationCheck(try source.connect(tool), into: target, tool).obstacles
+            if try target.status()["source"].isEmpty, !tool.has("force"),
+                let keys = try target.existingKeys(in: source.order.databases)
+            {
+                tool.print("obstacle: \(keys)")
+                obstacles.append(keys)
+            }
             if tool.isJSON { tool.printJSON(document: ["obstacles": .list(obstacles.map { .text($0) })]) }
             return obstacles.isEmpty ? ExitStatus.success : ExitStatus.negative
         }

@@ -116,15 +116,20 @@ struct MigrationTarget {
 
     /// The node itself can count neither the keys of other nodes nor the latest strong ones.
     func requireEmpty(_ databases: DatabaseMap) throws {
+        if let obstacle = try existingKeys(in: databases) { throw ToolFailure.refused(obstacle) }
+    }
+
+    /// Nil if the databases are empty.
+    func existingKeys(in databases: DatabaseMap) throws -> String? {
         let client = try NodeAccess.connect(connection.endpoint, tool: "migrate")
         try client.requestWholeKeyspace()
         for database in databases.targets(below: Limits.databasesMax) {
             guard try !client.call("SELECT", "\(database)").isError, let count = try client.ask("DBSIZE").integer,
                 count > 0
             else { continue }
-            throw ToolFailure.refused(
-                "database \(database) of the cluster has \(count) keys, which the source's keys would replace. "
-                    + "Add --force to allow that, or move into an empty database with --db N:M")
+            return "database \(database) of the cluster has \(count) keys, which the source's keys would replace. "
+                + "Add --force to allow that, or move into an empty database with --db N:M"
         }
+        return nil
     }
 }

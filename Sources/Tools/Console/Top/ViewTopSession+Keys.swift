@@ -21,7 +21,9 @@ extension ViewTopSession {
             case .pane(let pane): show(pane, of: nil)
             case .line(let line):
                 choices.mode = .browsing
-                return .stepOut { self.context.runLine(line) }
+                // The advice on the screen is written for a shell.
+                let command = String(line.trimmingPrefix("a2 console\(context.connectionFlags) "))
+                return .stepOut { self.context.runLine(command) }
             }
         case (.commanding, .left), (.commanding, .right): break
         case (.filtering, .character(let byte)): type(byte)

@@ -202,7 +202,8 @@ private func status(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
     // A machine that is off answers nothing, and must not delay the answer.
     if !invocation.has("timeout") { gatherer.limits.peerConnectMilliseconds = 600 }
     while true {
-        let view = ViewStatus(reading: gatherer.read(), isGate: wait != nil)
+        let saved = (try? NamedNodes.load())?.endpoints.first { $0.description == invocation.context.namedAddress }
+        let view = ViewStatus(reading: gatherer.read(), isGate: wait != nil, savedConnection: saved?.name)
         // A node that does not answer may be restarting.
         guard [ExitStatus.negative, ExitStatus.network].contains(view.status),
             SystemClock.monotonicMilliseconds < deadline,

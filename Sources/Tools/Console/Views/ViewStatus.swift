@@ -8,6 +8,8 @@ struct ViewStatus: ClusterView {
     let reading: ClusterReading
     /// The status is the gate of a rolling restart, which the faults of an application must not close.
     var isGate = false
+    /// The name of the saved connection that leads to the node that was asked.
+    var savedConnection: String?
 
     var asked: [NodeReading] { reading.nodes }
 
@@ -36,7 +38,10 @@ struct ViewStatus: ClusterView {
         let remarks =
             cuts + reading.nodes.filter(\.condition.isSilent).compactMap(\.remark) + reading.relayRemarks
             + reading.unaddressedRemarks
-        let hint = findings.first.map { [ViewLine("a2 help \($0.code) explains the first finding.", .dim)] } ?? []
+        var hint = findings.first.map { [ViewLine("a2 help \($0.code) explains the first finding.", .dim)] } ?? []
+        if reading.nodes.allSatisfy(\.condition.isSilent), let name = savedConnection {
+            hint = [ViewLine("To ask another member with the same login: a2 status \(name) -h HOST -p PORT")]
+        }
         return table.lines(style) + [.empty] + verdict.wrapped(style) + findings.flatMap { lines(of: $0, style) }
             + (remarks + hint).wrapped(style)
     }

@@ -75,6 +75,12 @@ struct BackupChoice {
         }
         catalog = try tool.backupCatalog()
         clusterID = try catalog.onlyClusterID() ?? ""
+        // `list` also offers times at which it does not wait for a backup that lacks an object.
+        if let until, catalog.timeline(of: clusterID).point(at: until) == nil {
+            var checked = catalog
+            try checked.findMissingObjects { _ in true }
+            if checked.timeline(of: clusterID).point(at: until) != nil { catalog = checked }
+        }
         let timeline = catalog.timeline(of: clusterID)
         if let fork = timeline.forks.first(where: { $0.later.fromUnixMilliseconds < (until ?? .max) }) {
             throw ToolFailure.refused(fork.advice)

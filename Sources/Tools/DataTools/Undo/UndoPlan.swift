@@ -150,8 +150,7 @@ struct UndoPlan {
             }
             progress.show("\(writer.written) of \(writeCount) keys")
         }
-        try writer.flush()
-        if let error = writer.firstError { throw .refused(error) }
+        try writer.finish()
     }
 }
 

@@ -13,18 +13,20 @@ import A2ToolSupport
 final class UndoWriter {
     private let connection: Connection
     private var database = 0
-    /// The encoded commands of the next round, their number, and the elements in them.
+    /// The encoded commands of the next round, where each ends, and the elements in them.
     private var round = ByteBuffer(capacity: 1 << 16)
-    private var commands = 0
+    private var commandEnds: [Int] = []
+    /// The commands that got TRYAGAIN, as that for a budget does until all members have forgotten the deleted one.
+    private var postponed: [(database: Int, command: [UInt8], error: String)] = []
     private var parts = 0
     private var payload = ByteBuffer(capacity: 1024)
     private(set) var written = 0
     /// Keys that a client has written since the plan was made.
     private(set) var kept = 0
-    private(set) var firstError: String?
 
     /// The node runs this many in under a millisecond, then serves other clients.
     private static let partsPerRound = 256
+    private static let retryMillisecondsMax: Int64 = 30_000
     private static let bytesPerRound = 1 << 20
     /// Compressing a shorter string costs more than sending it.
     private static let compressedBytesMin = 4096
@@ -34,12 +36,15 @@ final class UndoWriter {
         _ = try connection.ask("SELECT", "0")
     }
 
+    private func select(_ wanted: Int) throws(ToolFailure) {
+        guard wanted != database else { return }
+        try flush()
+        do { _ = try connection.ask("SELECT", "\(wanted)") } catch { throw .refused("\(error)") }
+        database = wanted
+    }
+
     func restore(_ key: VisibleKey, replaces: Bool) throws(ToolFailure) {
-        if key.database != database {
-            try flush()
-            do { _ = try connection.ask("SELECT", "\(key.database)") } catch { throw .refused("\(error)") }
-            database = key.database
-        }
+        try select(key.database)
         payload.removeAll()
         if case .string(let value) = key.value, value.count < Self.compressedBytesMin {
             payload.append(DumpPayload.typeString)
@@ -58,7 +63,7 @@ final class UndoWriter {
         append(payload.view)
         append(ByteView("ABSTTL"))
         if replaces { append(ByteView("REPLACE")) }
-        commands += 1
+        commandEnds.append(round.count)
         if parts >= Self.partsPerRound || round.count >= Self.bytesPerRound { try flush() }
     }
 
@@ -70,29 +75,48 @@ final class UndoWriter {
         round.append(ByteView("\r\n"))
     }
 
-    /// Fails after an error that later keys would also get. TRYAGAIN affects only one quota.
-    func flush() throws(ToolFailure) {
-        guard commands > 0 else { return }
-        connection.append(raw: round.array, expecting: commands)
+    /// Sends the rest, and repeats the postponed commands.
+    func finish() throws(ToolFailure) {
+        try flush()
+        let deadline = SystemClock.monotonicMilliseconds + Self.retryMillisecondsMax
+        while let error = postponed.first?.error {
+            guard SystemClock.monotonicMilliseconds < deadline else { throw .refused("A2.RESTORE: \(error)") }
+            MachineFacts.pause(milliseconds: 500)
+            for (database, command, _) in exchange(&postponed, with: []) {
+                try select(database)
+                round.append(command)
+                commandEnds.append(round.count)
+                if round.count >= Self.bytesPerRound { try flush() }
+            }
+            try flush()
+        }
+    }
+
+    /// Fails after an error that later keys would also get.
+    private func flush() throws(ToolFailure) {
+        guard !commandEnds.isEmpty else { return }
+        let sent = round.array
+        connection.append(raw: sent, expecting: commandEnds.count)
         round.removeAll()
         var lastingError: String?
         do throws(ClientError) {
             try connection.flush()
             let deadline = SystemClock.monotonicMilliseconds + 60_000
-            for _ in 0..<commands {
+            for (start, end) in zip([0] + commandEnds, commandEnds) {
                 guard let error = try connection.next(before: deadline).errorText else {
                     written += 1
                     continue
                 }
                 if error.hasPrefix("BUSYKEY") {
                     kept += 1
+                } else if error.hasPrefix("TRYAGAIN") {
+                    postponed.append((database, Array(sent[start..<end]), error))
                 } else {
-                    firstError = firstError ?? "A2.RESTORE: \(error)"
-                    if !error.hasPrefix("TRYAGAIN") { lastingError = lastingError ?? error }
+                    lastingError = lastingError ?? error
                 }
             }
         } catch { throw ToolFailure(error.exitStatus, error.description) }
-        commands = 0
+        commandEnds = []
         parts = 0
         if let lastingError { throw .refused(lastingError) }
     }
