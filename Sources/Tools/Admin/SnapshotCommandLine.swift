@@ -124,7 +124,7 @@ extension Subcommand {
         description: "With --data-dir, the restored node starts under another replica id, so that it never reuses a "
             + "timestamp, and fetches newer writes from its peers. With --into and --as-new-writes, the keys "
             + "are sent to a running node as client writes. With --until, the source is the data directory DIR "
-            + "of a running or stopped node. To take back a mistake in a running cluster, use a2 undo.",
+            + "of a running or stopped node. For a mistake in a running cluster, use a2 undo.",
         examples: [
             ("a2 snapshot restore today.a2s --data-dir /var/lib/a2", "restore a node"),
             (

@@ -274,7 +274,8 @@ extension NodeHarness {
     @Test("A query vector that is no number is refused") func vectorWithNaN() {
         _ = harness.line("FT.CREATE half SCHEMA v VECTOR FLAT 6 TYPE FLOAT16 DIM 1 DISTANCE_METRIC L2")
         // Two tildes are a NaN in half precision.
-        #expect(harness.line("FT.SEARCH half \"*=>[KNN 1 @v $v]\" PARAMS 2 v ~~ DIALECT 2").contains("NaN"))
+        let reply = harness("FT.SEARCH", "half", "*=>[KNN 1 @v $v]", "PARAMS", "2", "v", "~~", "DIALECT", "2")
+        #expect(reply.contains("NaN"))
     }
 
     @Test("A feature that a2 lacks gets an error that names it")

@@ -326,6 +326,7 @@ import Testing
             commands/s                  340       ▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇▇     340
             lag behind node-2          1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms
             lag behind node-3  down 1 m 5 s       ▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇▇  340 ms
+
             1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 keyspaces 9 placement
             ↵ open  : command  q quit  r repair  / filter  t time  w save  ? help
 
