@@ -21,7 +21,7 @@ public struct MemoryPressure {
         public init() {}
     }
 
-    /// What the other threads have to do. Upkeep gets most of a loop's time at every level but `calm`.
+    /// The pressure as other threads see it. Upkeep gets most of a loop's time at every level but `calm`.
     public enum Level: UInt8, AtomicRepresentable, Sendable {
         case calm, near
         /// Writes and merges wait.
