@@ -2,10 +2,10 @@
 #if DEBUG
     import A2Execution
     import A2Base
-    import A2CRDT
     import A2TestSupport
     import Testing
 
+    @testable import A2CRDT
     @testable import A2Keyspace
     @testable import A2Simulator
 
@@ -75,7 +75,7 @@
 
         private func addresses(_ regions: Regions) -> [UInt] {
             (0..<2).map { node in
-                regions.state(node).cell.patches.withUnsafeBufferPointer { UInt(bitPattern: $0.baseAddress) }
+                regions.state(node).cell.patches.latest.withUnsafeBufferPointer { UInt(bitPattern: $0.baseAddress) }
             }
         }
     }

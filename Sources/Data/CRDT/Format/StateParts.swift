@@ -17,7 +17,7 @@ extension Cell {
     ) {
         self.epoch = epoch
         self.bases = bases
-        self.patches = patches
+        self.patches = PatchBlocks(patches)
         self.runs = runs
         self.resets = resets
         self.settledSum = settledSum

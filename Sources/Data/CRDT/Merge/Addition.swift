@@ -69,7 +69,8 @@ extension KeyState {
             guard cell.patches.count > count else { break }
             bytes += patch.ownedBytes
             if var value = shown.take(),
-                cell.apply(patchAt: cell.patchIndex(from: stamp), winner: cell.bases.isEmpty ? nil : 0, to: &value)
+                cell.apply(
+                    patchAt: cell.patches.position(from: stamp), winner: cell.bases.isEmpty ? nil : 0, to: &value)
             {
                 shown = value
             }

@@ -26,7 +26,7 @@ extension KeyState {
         let count = cell.patches.count
         merge(&self)
         guard cell.patches.count > count else { return nil }
-        let index = cell.patchIndex(from: stamp)
+        let index = cell.patches.position(from: stamp)
         // Taken out of the optional, so that the bytes have one owner and are not copied.
         if var value = shown.take(), cell.winnerIndex() == winner,
             cell.apply(patchAt: index, winner: winner, to: &value)

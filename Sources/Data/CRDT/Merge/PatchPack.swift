@@ -25,7 +25,7 @@ public struct PatchPack: Equatable, Sendable {
 extension Cell {
     mutating func merge(_ packs: [PatchPack], faults: Faults) {
         for pack in packs {
-            let index = patchIndex(from: pack.last)
+            let index = patches.position(from: pack.last)
             if index == patches.count || patches[index].stamp != pack.last {
                 // A clear has removed the range, or a wider pack contains it.
                 guard faults.contains(.packsWithoutLast) else { continue }

@@ -62,7 +62,7 @@ public struct Cell: Equatable, Sendable {
     /// In dot order.
     public internal(set) var bases: [CellBase] = []
     /// In stamp order.
-    public internal(set) var patches: [Patch] = [] { didSet { commuting = CommutingPatches() } }
+    public internal(set) var patches = PatchBlocks() { didSet { commuting = CommutingPatches() } }
     var commuting = CommutingPatches()
     /// Live runs, ordered by `last`.
     public internal(set) var runs: [Run] = []

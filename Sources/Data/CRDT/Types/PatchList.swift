@@ -13,22 +13,8 @@ struct CommutingPatches: Equatable, Sendable {
 }
 
 extension Cell {
-    /// The position of the first patch that is not earlier than `stamp`.
-    func patchIndex(from stamp: Stamp) -> Int {
-        if patches.isEmpty || patches[patches.count - 1].stamp < stamp { return patches.count }
-        if patches[patches.count - 1].stamp == stamp { return patches.count - 1 }
-        var low = 0
-        var high = patches.count
-        while low < high {
-            countVisit()
-            let middle = (low + high) / 2
-            if patches[middle].stamp < stamp { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
-
     mutating func insert(_ patch: Patch) {
-        let index = patchIndex(from: patch.stamp)
+        let index = patches.position(from: patch.stamp)
         let commutes = commutesWithLater(patch, at: index)
         // A snapshot or a peer's state may have delivered the patch, possibly inside a pack, ahead of its frame. No pack
         // commutes.
@@ -56,7 +42,7 @@ extension Cell {
             return false
         }
         if commuting.first <= patch.stamp { return true }
-        var start = patchIndex(from: commuting.first)
+        var start = patches.position(from: commuting.first)
         while start > index, patches[start - 1].commutingKind == kind {
             countVisit()
             start -= 1
@@ -78,10 +64,10 @@ extension Patch {
     }
 }
 
-extension [Patch] {
+extension PatchBlocks {
     /// Joins two lists in one pass. A patch in only one list survives unless the other side removed it. Of two versions
     /// of a patch, the wider pack wins.
-    func joined(with others: [Patch], refusedHere: (Stamp) -> Bool, refusedThere: (Stamp) -> Bool) -> [Patch] {
+    func joined(with others: Self, refusedHere: (Stamp) -> Bool, refusedThere: (Stamp) -> Bool) -> Self {
         var joined: [Patch] = []
         var rest = others[...]
         for patch in self {
@@ -96,11 +82,11 @@ extension [Patch] {
                 joined.append(patch)
             }
         }
-        return (joined + rest.filter { !refusedHere($0.stamp) }).withoutPacked
+        return PatchBlocks(joined + rest.filter { !refusedHere($0.stamp) }).withoutPacked
     }
 
     /// Without the patches that a later one of the list has packed.
-    var withoutPacked: [Patch] {
+    var withoutPacked: Self {
         guard contains(where: { $0.first != $0.stamp }) else { return self }
         var packedFrom: [Replica: Stamp] = [:]
         var kept: [Patch] = []
@@ -108,6 +94,6 @@ extension [Patch] {
             packedFrom[patch.stamp.replica] = patch.first
             kept.append(patch)
         }
-        return kept.reversed()
+        return PatchBlocks(kept.reversed())
     }
 }

@@ -119,7 +119,9 @@ extension Cell {
         if patches.isEmpty { return settleRuns(cut) }
         if hasIncrements { return settleInOrder(cut) }
         // The push of an LSET below the cut has arrived, so a missing one was popped.
-        if patches[0].needsBase { patches = patches.filter { $0.stamp > cut || baseIndex(target: $0.target) != nil } }
+        if patches[0].needsBase {
+            patches = PatchBlocks(patches.filter { $0.stamp > cut || baseIndex(target: $0.target) != nil })
+        }
         guard let first = patches.first, first.stamp <= cut else { return }
         if bases.isEmpty { bases = [CellBase(dot: .zero, value: [])] }
         var values = bases.map { ShownText($0.value) }
