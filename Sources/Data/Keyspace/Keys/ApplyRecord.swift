@@ -72,7 +72,9 @@ extension KeyHandle {
                 if entry.kind == .marked {
                     return replaceMarked(record, stamp: stamp, author: author, position: position, block: block)
                 }
-                guard entry.kind == .counter, !isStandalone else { return false }
+                guard entry.kind == .counter, !isStandalone else {
+                    return replaceConcurrent(record, stamp: stamp, author: author, position: position, block: block)
+                }
                 if extendRun(entry, record, stamp) { return true }
                 return applyToCounter(record, stamp: stamp, author: author, position: position, block: block)
             }
@@ -101,6 +103,20 @@ extension KeyHandle {
         } else if let position {
             partition.pointee.discard(position, table, hash)
         }
+    }
+
+    /// A SET that has observed the values of concurrent ones, as most do on a key that several regions write.
+    @inline(never)
+    private func replaceConcurrent<Author: ObservedWrites>(
+        _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?, block: CountedBlock?
+    ) -> Bool {
+        let author = copy author
+        guard record.isSetOrDelete, record.clears, record.setsBase, !isStandalone, let entry = position?.entry,
+            entry.hasOnlyPlainValues, !entry.isGone, entry.stamp < stamp,
+            entry.general.takeUnretainedValue().state.cell.bases.allSatisfy({ $0.isSettled || author.covers($0.dot) })
+        else { return false }
+        replaceAll(at: position, record: record, stamp: stamp, block: block)
+        return true
     }
 
     // MARK: lifetime marks

@@ -207,7 +207,7 @@ extension KeyState {
             return
         }
         let waits = !isStandalone && state.modified > settleCut
-        if waits, !isMarks, let counter = CompactCounter(state),
+        if waits, !isMarks, var counter = CompactCounter(state),
             counter.store(at: position, for: handle)
         {
             return
@@ -230,7 +230,8 @@ extension KeyState {
         handle.table.pointee.setGone(entry, !isMarks && !state.exists(at: handle.nowMilliseconds))
         // A settled state does not change until the next write; only a type conflict keeps it in general form.
         if waits {
-            partition.pointee.unsettled.insert(DatabaseKey(handle.place))
+            partition.pointee.unsettled.insert(
+                DatabaseKey(handle.place), waitingFor: state.hasOnlyPlainValues ? state.modified : .zero)
         } else if isHeld {
             partition.pointee.collections.contestedCells.insert(DatabaseKey(handle.place))
         }

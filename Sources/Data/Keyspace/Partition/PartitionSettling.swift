@@ -14,7 +14,13 @@ extension Partition {
         guard !isStandalone, momentMilliseconds > settleCut.unixMilliseconds + PruningPace.stallMilliseconds else {
             return
         }
-        // A queue reads the partition while it is pruned, so it is moved out for that time.
+        if !waitingCounters.isEmpty || !unsettled.isEmpty { pruneQueues() }
+    }
+
+    /// Not inlined, because it copies the partition. A queue reads the partition while it is pruned, so it is moved out
+    /// for that time.
+    @inline(never)
+    private mutating func pruneQueues() {
         var counters = exchange(&waitingCounters, with: .init())
         var keys = exchange(&unsettled, with: .init())
         counters.prune(in: self)

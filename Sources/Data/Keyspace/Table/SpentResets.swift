@@ -66,7 +66,7 @@ extension SpentResets.Reset {
         cell.rewrite(at: position, table: table, partition: &partition, context: &context) { handle in
             var counter = entry.kind == .counter && !handle.isKeptUnsettled ? CompactCounter(entry) : nil
             counter?.dropReset(dot)
-            if let counter, counter.store(at: position, for: handle) {
+            if var counter, counter.store(at: position, for: handle) {
                 // The compact forms do not look at the clock.
                 if hasExpired, let stored = handle.slot?.entry { table.pointee.setGone(stored, true) }
                 return

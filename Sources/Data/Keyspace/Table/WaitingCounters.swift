@@ -217,14 +217,14 @@ extension CompactCounter {
     }
 
     /// Stores this as the key's state, in the most compact lossless form.
-    func store(shown: Int64, at position: SlotPosition?, for handle: KeyHandle) {
+    /// `mutating`, because the compiler would otherwise copy the counter for the call.
+    mutating func store(shown: Int64, at position: SlotPosition?, for handle: KeyHandle) {
         let partition = handle.partition
         if hasResets {
             let spent = spentResets
             if let own = partition.pointee.causal.ownReset(among: spent) {
-                var counter = self
-                counter.dropReset(own)
-                return counter.store(shown: shown, at: position, for: handle)
+                dropReset(own)
+                return store(shown: shown, at: position, for: handle)
             }
             partition.pointee.spentResets.enqueue(spent, of: handle, modified: modified, former: position?.entry)
         }
@@ -263,7 +263,7 @@ extension CompactCounter {
     }
 
     /// The same from a general state. Returns false, with nothing changed, if the sum does not fit.
-    func store(at position: SlotPosition?, for handle: KeyHandle) -> Bool {
+    mutating func store(at position: SlotPosition?, for handle: KeyHandle) -> Bool {
         guard let shown else { return false }
         store(shown: shown, at: position, for: handle)
         return true
