@@ -65,6 +65,7 @@ extension PartitionBench {
         let benches = [PartitionBench(), PartitionBench()]
         var random = SeededRandom(seed: UInt64(seed))
         var directCount = 0
+        var movedCount = 0
         for bench in benches {
             if seed & 1 == 1 { bench.partition.pointee.startCounting() }
             if seed & 2 == 2 { bench.partition.pointee.setPacking(.tiny) }
@@ -81,7 +82,11 @@ extension PartitionBench {
                         _ = key.delete()
                         return
                     }
-                    if action == 1, key.exists { return key.setDeadline(milliseconds: bench.now + 900_000) }
+                    if action < 6, bench === benches[0], ClosedHash.moveDeadline(of: key, to: bench.now + 900_000) {
+                        movedCount += 1
+                        return
+                    }
+                    if action < 6, key.exists { return key.setDeadline(milliseconds: bench.now + 900_000) }
                     name.withView { name in
                         text.withView { text in
                             if bench === benches[0], ClosedHash.set(0..<1, in: key, field: { _ in (name, text) }) != nil
@@ -100,6 +105,7 @@ extension PartitionBench {
             try #require(results[0] == results[1], "seed \(seed), step \(step)")
         }
         #expect(directCount > 50 && benches[0].partition.wrongMemory == nil, "seed \(seed)")
+        #expect(movedCount > 0 || seed & 1 == 0, "seed \(seed)")
     }
 
     @Test("HINCRBY and HSETNX in a block leave the records and cells that they leave in entries", arguments: 0..<4)

@@ -1,4 +1,4 @@
-/// A small hash whose fields are read and set, and whose deadline a peer moves, inside its key's entry.
+/// A small hash whose fields are read and set, and whose deadline is moved, inside its key's entry.
 ///
 /// Opening and closing it would cost more than the command itself. Like `PackedElement`, it has no merge rule of its own, and
 /// it leaves the same bytes as the way through a `Collection`. Valid until the next write to the partition.
@@ -83,7 +83,7 @@ public struct ClosedHash {
         guard hash.outlives(stamp), hash.slot.entry.stamp < stamp,
             hash.hasRoom(cells: indices.count, bytes: bytes)
                 || indices.count == 1 && hash.fits(field(indices.lowerBound), stamp),
-            key.isStandalone || hash.markSeenDeadline(at: stamp, &marks)
+            key.isStandalone || hash.writeMarks(setting: nil, at: stamp, &marks)
         else { return nil }
         var created = 0
         for index in indices {
@@ -102,10 +102,25 @@ public struct ClosedHash {
         return created
     }
 
+    /// EXPIRE as the command's only write, on a node with peers. Returns false, and changes nothing, if the caller must
+    /// use the `KeyHandle`.
+    public static func moveDeadline(of key: KeyHandle, to milliseconds: Int64) -> Bool {
+        guard !key.context.pointee.drafts, !key.isStandalone, key.partition.writesPlainRecords,
+            let hash = ClosedHash(key), hash.slot.entry.hasDeadline
+        else { return false }
+        let stamp = key.partition.pointee.stampForWrite(&key.context.pointee)
+        var marks: PlainRecord?
+        guard hash.outlives(stamp), hash.slot.entry.stamp < stamp,
+            hash.writeMarks(setting: milliseconds, at: stamp, &marks), let marks
+        else { return false }
+        marks.append(to: &key.context.pointee.records)
+        return true
+    }
+
     /// Applies a peer's record. Returns false, and changes nothing, if the hash must be opened.
     static func merge(_ record: PlainRecord, of frame: FrameContext, into key: KeyHandle) -> Bool {
         guard let hash = ClosedHash(key) else { return false }
-        if record.place.part == .deadline { return hash.mark(record, stamp: frame.stamp, cut: frame.cut) }
+        if record.place.part == .deadline { return hash.mark(record, stamp: frame.stamp, cut: frame.cut, isOwn: false) }
         let name = record.place.element
         guard record.isSetOrDelete, record.setsBase, record.deadline == nil, hash.admits(name, record.value),
             hash.outlives(frame.stamp),
@@ -171,19 +186,22 @@ public struct ClosedHash {
         }
     }
 
-    /// With peers, a write records the deadline that it has seen. Returns false, and changes nothing, if it cannot.
+    /// With peers, a write records the deadline that it sets or has seen. Returns false, and changes nothing, if it
+    /// cannot.
     @inline(never)
-    private func markSeenDeadline(at stamp: Stamp, _ applied: inout PlainRecord?) -> Bool {
+    private func writeMarks(setting deadline: Int64?, at stamp: Stamp, _ applied: inout PlainRecord?) -> Bool {
         var record = PlainRecord(CellPlace(database: key.database, key: key.name, type: .hash, part: .deadline))
         var fits = true
-        ClosedCollection(owner: slot.entry).withMarks { fits = record.addLifetime(setting: nil, $0, key.partition) }
+        ClosedCollection(owner: slot.entry).withMarks {
+            fits = record.addLifetime(setting: deadline, $0, key.partition)
+        }
         guard fits, record.lifetime != nil else { return fits }
         applied = record
-        return mark(record, stamp: stamp, cut: key.partition.pointee.announcedCut)
+        return mark(record, stamp: stamp, cut: key.partition.pointee.announcedCut, isOwn: true)
     }
 
     /// Applies a record of the marks. Returns false, and changes nothing, unless it leaves a deadline in the future.
-    private func mark(_ record: PlainRecord, stamp: Stamp, cut: Stamp) -> Bool {
+    private func mark(_ record: PlainRecord, stamp: Stamp, cut: Stamp, isOwn: Bool) -> Bool {
         let partition = key.partition
         let closed = ClosedCollection(owner: slot.entry)
         let latest = max(slot.entry.stamp, stamp)
@@ -201,7 +219,7 @@ public struct ClosedHash {
             let head = marks + length
             var out = head
             closed.encodeHead(
-                writtenAt: latest, isOwn: false, marks: (modified, ByteView(start: marks, count: length)), to: &out)
+                writtenAt: latest, isOwn: isOwn, marks: (modified, ByteView(start: marks, count: length)), to: &out)
             cells.writeClosedHead(count: cells.count, entryStamp: latest, to: &out)
             replace(cells.length, cells.length, with: .empty, head: ByteView(start: head, count: out - head)).stamp =
                 latest

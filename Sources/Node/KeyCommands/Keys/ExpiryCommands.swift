@@ -91,6 +91,10 @@ private func expire(_ call: inout Invocation, _ unit: TimeUnit, isRelative: Bool
     // Int64.max means "never" in a record.
     let deadline = min(sum.partialValue, .max - 1)
     let key = call.key(1)
+    if conditions.isEmpty, !call.hasPassed(deadline), ClosedHash.moveDeadline(of: key, to: deadline) {
+        key.notify(.generic, "expire")
+        return call.reply.integer(1)
+    }
     guard key.exists, conditions.allow(deadline, after: key.deadlineMilliseconds) else {
         return call.reply.integer(0)
     }
