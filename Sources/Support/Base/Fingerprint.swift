@@ -3,9 +3,9 @@
 /// Digests sum fingerprints, so two nodes with the same keys get the same sum in any order. An attacker without the key
 /// cannot construct two states with equal sums.
 public struct Fingerprint {
-    private var state: (UInt64, UInt64, UInt64, UInt64)
-    private var tail: UInt64 = 0
-    private var length = 0
+    @usableFromInline var state: (UInt64, UInt64, UInt64, UInt64)
+    @usableFromInline var tail: UInt64 = 0
+    @usableFromInline var length = 0
 
     public init(key: (UInt64, UInt64)) {
         state = (
@@ -23,6 +23,7 @@ public struct Fingerprint {
     }
 
     /// Adds raw bytes. Prefix consecutive variable-length fields with their lengths.
+    @inline(always)
     public mutating func combine(_ bytes: ByteView) {
         // The compiler keeps a local copy in registers, because the bytes cannot overlap it.
         var copy = self
@@ -32,19 +33,21 @@ public struct Fingerprint {
             at &+= 8
         }
         var rest: UInt64 = 0
-        for index in at..<bytes.count {
-            rest |= UInt64(bytes[index]) &<< UInt64(truncatingIfNeeded: (index &- at) &* 8)
+        if at > 0 {
+            rest = UInt64(littleEndian: bytes.word64(at: bytes.count &- 8)) >> (64 &- (bytes.count &- at) &* 8)
+        } else {
+            for index in 0..<bytes.count { rest |= UInt64(bytes[index]) &<< UInt64(truncatingIfNeeded: index &* 8) }
         }
         copy.combine(rest, byteCount: bytes.count &- at)
         self = copy
     }
 
-    @inline(__always)
+    @inline(always)
     public mutating func combine(_ number: UInt64) { combine(number, byteCount: 8) }
 
     /// Adds the lowest bytes of a number. The others are zero.
-    @inline(__always)
-    private mutating func combine(_ number: UInt64, byteCount: Int) {
+    @inlinable @inline(always)
+    mutating func combine(_ number: UInt64, byteCount: Int) {
         let filledBytes = length & 7
         let filledBits = UInt64(truncatingIfNeeded: filledBytes &* 8)
         tail |= number &<< filledBits
@@ -54,6 +57,7 @@ public struct Fingerprint {
         tail = number >> (64 &- filledBits)
     }
 
+    @inline(always)
     public mutating func finish() -> UInt128 {
         absorb(UInt64(truncatingIfNeeded: length) << 56 | tail)
         state.2 ^= 0xEE
@@ -65,16 +69,16 @@ public struct Fingerprint {
         return UInt128(high) << 64 | UInt128(low)
     }
 
-    @inline(__always)
-    private mutating func absorb(_ word: UInt64) {
+    @inlinable @inline(always)
+    mutating func absorb(_ word: UInt64) {
         state.3 ^= word
         round()
         round()
         state.0 ^= word
     }
 
-    @inline(__always)
-    private mutating func round() {
+    @inlinable @inline(always)
+    mutating func round() {
         state.0 = state.0 &+ state.1
         state.1 = Self.rotate(state.1, 13) ^ state.0
         state.0 = Self.rotate(state.0, 32)
@@ -87,8 +91,8 @@ public struct Fingerprint {
         state.2 = Self.rotate(state.2, 32)
     }
 
-    @inline(__always)
-    private static func rotate(_ word: UInt64, _ count: UInt64) -> UInt64 { word << count | word >> (64 - count) }
+    @inlinable @inline(always)
+    static func rotate(_ word: UInt64, _ count: UInt64) -> UInt64 { word << count | word >> (64 - count) }
 
     /// The low half's bytes first, as the algorithm's own test vectors are printed.
     public static func hexadecimal(_ sum: UInt128) -> String {

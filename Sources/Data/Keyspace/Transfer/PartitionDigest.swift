@@ -132,23 +132,32 @@ extension Fingerprint {
     ) -> UInt128 {
         var fingerprint = Fingerprint(key: key)
         fingerprint.begin(place)
-        fingerprint.combine(string: value)
-        fingerprint.combine(UInt64(bitPattern: deadline ?? -1))
-        return fingerprint.finish()
+        return fingerprint.finish(value: value, deadline: deadline)
     }
 
     fileprivate mutating func begin(_ place: CellPlace) {
-        combine(UInt64(place.database))
-        combine(UInt64(place.key.count))
-        combine(place.key)
-        if !place.isInCollection { return }
-        combine(UInt64(place.type.rawValue) << 8 | UInt64(place.part.rawValue))
-        combine(UInt64(place.element.count))
-        combine(place.element)
+        combine(keyOf: place)
+        if place.isInCollection { combine(string: place.element) }
     }
 
-    fileprivate mutating func combine(string bytes: ByteView) {
+    /// All of the place but the element's name.
+    @inline(always)
+    mutating func combine(keyOf place: CellPlace) {
+        combine(UInt64(place.database))
+        combine(string: place.key)
+        if place.isInCollection { combine(UInt64(place.type.rawValue) << 8 | UInt64(place.part.rawValue)) }
+    }
+
+    @inline(always)
+    mutating func combine(string bytes: ByteView) {
         combine(UInt64(bytes.count))
         combine(bytes)
+    }
+
+    @inline(always)
+    mutating func finish(value: ByteView, deadline: Int64?) -> UInt128 {
+        combine(string: value)
+        combine(UInt64(bitPattern: deadline ?? -1))
+        return finish()
     }
 }

@@ -75,7 +75,7 @@ public struct PartitionSurvey {
             cursor.step(
                 partition, wants: { subject.includes($0, $1.key) }, reads: { _ in readsCold },
                 { place, entry in
-                    steps += 1 + entry.footprintBytes / 256
+                    steps += 1 + (entry.kind == .bytes ? entry.allocatedBytes : entry.footprintBytes) / 256
                     add(place, entry, &exported)
                 })
         }
@@ -106,6 +106,10 @@ public struct PartitionSurvey {
             return
         }
         guard let fingerprint = entry.fingerprint(place, at: milliseconds, key: clusterKey) else { return }
+        if case .total = subject, !place.isInCollection {
+            digest.sum &+= fingerprint
+            return
+        }
         if !open.goesOn(with: place) {
             closeKey()
             open.begin(place)

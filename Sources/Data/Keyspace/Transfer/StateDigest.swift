@@ -76,8 +76,24 @@ public struct StateDigest: Equatable, Sendable {
         _ = reader.versions()
         _ = reader.stamp()
         guard reader.isValid else { throw .malformed }
-        while let entry = reader.stateEntry(databases: databases) { add(entry) }
+        while let entry = reader.stateEntry(databases: databases) {
+            add(entry)
+            guard case .plain(let field) = entry, field.place.type == .hash, field.deadline == nil else { continue }
+            addFields(after: field.place, &reader)
+        }
         guard reader.isValid else { throw .malformed }
+    }
+
+    /// The next fields of the open key. Their fingerprints have the same beginning, which is computed once.
+    private mutating func addFields(after first: CellPlace, _ reader: inout ByteReader) {
+        var beginning = Fingerprint(key: (key0, key1))
+        beginning.combine(keyOf: first)
+        while let field = reader.shortField() {
+            var fingerprint = beginning
+            fingerprint.combine(string: field.name)
+            valueBytes += field.text.count
+            open.add(fingerprint.finish(value: field.text, deadline: nil), first, deadline: nil)
+        }
     }
 
     public mutating func add(_ entry: StateEntry) {

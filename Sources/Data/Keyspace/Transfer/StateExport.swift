@@ -120,6 +120,10 @@ public struct StateExport: Sendable {
                 continue
             }
             cursor.step(partition) { database, entry in
+                if entry.isClosed, ClosedCollection(owner: entry).isHashInMemory {
+                    write(ClosedCollection(owner: entry), database: database, partition: partition, to: &out)
+                    return false
+                }
                 guard defers, entry.isCold, needsValue(entry) else { return true }
                 ahead?.deferred.add(entry, database: database, in: partition)
                 return false
@@ -181,6 +185,26 @@ public struct StateExport: Sendable {
             entry.export(state, place, to: &out)
         } else {
             entry.export(place, to: &out)
+        }
+    }
+
+    /// A small hash. Most of its fields need no entry, and have the form that `shortField` reads.
+    private func write(
+        _ hash: ClosedCollection, database: Int, partition: UnsafeMutablePointer<Partition>, to out: inout ByteBuffer
+    ) {
+        var place = CellPlace(database: database, key: hash.owner.key, type: .hash, part: .deadline)
+        hash.withMarks { write($0, at: place, partition: partition, to: &out) }
+        place.part = .element
+        let cells = NamedBytes(closed: hash.parts.cells, entryStamp: hash.owner.stamp, hasValues: true)
+        // The short form of a place refers to the previous one, which an omitted cell does not have.
+        var followsField = false
+        cells.forEachOffset { offset in
+            let cell = cells.cell(at: offset, cells.bytes)
+            let isPlain = cell.stamp > since && !partition.pointee.resurrectedKeys.mayContain(cell.stamp)
+            if followsField, isPlain, cell.kind == .text { return out.append(field: cell) }
+            followsField = followsField || isPlain
+            place.element = cell.name
+            cell.withEntry { write($0, at: place, partition: partition, to: &out) }
         }
     }
 
@@ -267,6 +291,20 @@ extension StateHead {
 }
 
 extension ByteBuffer {
+    /// A plain field with a text, of the same hash as the previous place.
+    @inline(always)
+    fileprivate mutating func append(field: PackedCell) {
+        reserve(field.name.count &+ field.text.count &+ 32)
+        var out = writable
+        out.write(StateExport.Tag.plain)
+        out.write(CellPlace.sameHashHead)
+        out.write(varint: UInt64(truncatingIfNeeded: field.name.count &+ 2))
+        out.write(field.name)
+        out.write(littleEndian: field.stamp.rawValue)
+        out.write(lengthPrefixed: field.text)
+        commit(upTo: out)
+    }
+
     fileprivate mutating func append(_ key: DatabaseKey) { key.withPlace { append($0) } }
 
     fileprivate mutating func append(_ deferred: Deferred) {
