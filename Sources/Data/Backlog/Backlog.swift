@@ -194,6 +194,7 @@ public final class Backlog: @unchecked Sendable {
     @inline(__always)
     private func publish(_ position: UInt64, _ length: Int, _ kind: Kind) {
         word(at: position).pointee.store(Self.word(position, length, kind), ordering: .releasing)
+        if kind.isOwn { log?.noteOwnEntry() }
     }
 
     @inline(__always)

@@ -22,6 +22,9 @@ public final class LogBuffer: Sendable {
     public let trustedOffsetMillisecondsMax = Atomic<Int64>(.max)
     /// The write gate is shut because of the clock, so writes get its error instead of waiting for a lease.
     public let isClockRefused = Atomic<Bool>(false)
+    /// This node has written a frame since the last `takeOwnEntries`.
+    private let ownEntries = Atomic<Bool>(false)
+    private let besideCount = Atomic<Int>(0)
     private let besideBytes = Atomic<Int>(0)
     /// The bytes of all bodies that were ever stored outside the ring.
     private let besideTotalBytes = Atomic<UInt64>(0)
@@ -101,6 +104,13 @@ public final class LogBuffer: Sendable {
             + besideBytes.load(ordering: .relaxed)
     }
 
+    /// Whether the entries up to `end` may collect for a while. They come from peers, which have them too, and a crash of
+    /// this process would not lose them.
+    public func hasOnlyPatientEntries(end: UInt64) -> Bool {
+        !ownEntries.load(ordering: .acquiring) && !tellsOnlyDurable
+            && pendingBytes(end: end) < min(Int(capacityBytes.load(ordering: .relaxed)) / 8, 1 << 20)
+    }
+
     /// Whether the log has space for all entries up to `end`, even if the disk is full.
     @inline(__always)
     public func hasReservedSpace(upTo end: UInt64) -> Bool {
@@ -124,7 +134,11 @@ public final class LogBuffer: Sendable {
         }
     }
 
+    @inline(__always)
+    func noteOwnEntry() { ownEntries.store(true, ordering: .releasing) }
+
     func put(_ body: LargeBody, at position: UInt64) {
+        besideCount.add(1, ordering: .relaxed)
         besideBytes.add(body.view.count, ordering: .relaxed)
         besideTotalBytes.wrappingAdd(UInt64(body.view.count), ordering: .relaxed)
         beside.withLock { $0.append((position: position, body: body)) }
@@ -134,12 +148,19 @@ public final class LogBuffer: Sendable {
 
     /// Removes and returns the body stored outside the ring for the entry at `position`.
     public func takeBeside(_ position: UInt64) -> LargeBody? {
+        // The count was raised before the entry was published.
+        guard besideCount.load(ordering: .relaxed) > 0 else { return nil }
         let body = beside.withLock { entries in
             entries.firstIndex { $0.position == position }.map { entries.remove(at: $0).body }
         }
-        if let body { besideBytes.subtract(body.view.count, ordering: .relaxed) }
+        guard let body else { return nil }
+        besideCount.subtract(1, ordering: .relaxed)
+        besideBytes.subtract(body.view.count, ordering: .relaxed)
         return body
     }
+
+    /// Whether this node has written a frame since the last call. Call before reading the entries.
+    public func takeOwnEntries() -> Bool { ownEntries.exchange(false, ordering: .acquiringAndReleasing) }
 
     public func consume(upTo position: UInt64) { consumedPosition.store(position, ordering: .releasing) }
 

@@ -11,30 +11,29 @@ final class BacklogNotifier: Sendable {
     init() throws(SystemError) { wakeUp = try WakeUp() }
 
     /// Call at the end of a turn that may have written. It is one load while the thread is awake or not interested. The
-    /// thread is not woken for entries up to `donePosition`, which another thread has handled.
+    /// thread is not woken if the entries up to the backlog's end `mayWait`.
     @inline(__always)
-    func notifyIfAsleep(_ backlog: Backlog, besides donePosition: @autoclosure () -> UInt64 = 0) {
+    func notifyIfAsleep(_ backlog: Backlog, unless mayWait: (_ end: UInt64) -> Bool = { _ in false }) {
         #if !arch(x86_64)
             // Order this turn's entries before the load. On x86 reserving space in the backlog already does that.
             atomicMemoryFence(ordering: .sequentiallyConsistent)
         #endif
-        if isAsleep.load(ordering: .relaxed) { ring(backlog, besides: donePosition()) }
-    }
-
-    @inline(never)
-    private func ring(_ backlog: Backlog, besides donePosition: UInt64) {
-        let end = backlog.end
-        guard end != seenPosition.load(ordering: .relaxed), end != donePosition else { return }
+        guard isAsleep.load(ordering: .relaxed), case let end = backlog.end,
+            end != seenPosition.load(ordering: .relaxed), !mayWait(end)
+        else { return }
         // Only one of several threads signals.
         if isAsleep.exchange(false, ordering: .acquiringAndReleasing) { wakeUp.signal() }
     }
 
-    /// Call before sleeping, after reading the backlog up to `position`. Returns false if there is more already.
-    func arm(_ backlog: Backlog, seen position: UInt64) -> Bool {
+    /// Call before sleeping, after reading the backlog up to `position`. Returns false if there is more already,
+    /// unless that `mayWait`.
+    func arm(_ backlog: Backlog, seen position: UInt64, unless mayWait: (_ end: UInt64) -> Bool = { _ in false })
+        -> Bool
+    {
         seenPosition.store(position, ordering: .relaxed)
         isAsleep.store(true, ordering: .sequentiallyConsistent)
         atomicMemoryFence(ordering: .sequentiallyConsistent)
-        if backlog.end == position { return true }
+        if case let end = backlog.end, end == position || mayWait(end) { return true }
         disarm()
         return false
     }

@@ -60,6 +60,8 @@ final class LogControl: Sendable {
     /// The log position up to which everything is durable. Published before the backlog's.
     let durableEnd = Atomic<UInt64>(0)
     let isRunning = Atomic<Bool>(false)
+    /// The log thread returns soon without being woken, for the entries of peers.
+    let isCollecting = Atomic<Bool>(false)
     /// The buffer follows a new reason at once, and the end of one when the identity no longer relies on it. This lock
     /// orders those changes.
     private let syncReasons = Guarded(SyncReasons())
@@ -87,7 +89,13 @@ final class LogControl: Sendable {
 
     /// Called by every thread that may have written. Entries that are already durable do not wake the log thread.
     @inline(__always)
-    func notifyIfAsleep(_ backlog: Backlog) { notifier.notifyIfAsleep(backlog, besides: buffer.durablePosition) }
+    func notifyIfAsleep(_ backlog: Backlog) {
+        notifier.notifyIfAsleep(backlog) { $0 == buffer.durablePosition || leavesToTimer(upTo: $0) }
+    }
+
+    func leavesToTimer(upTo end: UInt64) -> Bool {
+        isCollecting.load(ordering: .relaxed) && buffer.hasOnlyPatientEntries(end: end)
+    }
 
     /// These functions return once the change is durable.
     func keep(_ members: [MemberEntry]) {

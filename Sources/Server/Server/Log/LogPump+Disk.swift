@@ -45,7 +45,7 @@ extension LogPump {
         noteDurable()
     }
 
-    private var syncPauseMilliseconds: Int64 {
+    var syncPauseMilliseconds: Int64 {
         if !control.syncsLazily.load(ordering: .relaxed) { return Self.syncMilliseconds }
         let hasPeers = shared.peers.linkCount.load(ordering: .relaxed) > 0
         return hasPeers ? Self.lazySyncMillisecondsWithPeers : Self.lazySyncMilliseconds

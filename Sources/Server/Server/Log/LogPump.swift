@@ -83,6 +83,7 @@ final class LogPump: @unchecked Sendable {
         let hasUnsynced: Bool
         let isDiskFull: Bool
         let lastWriteMilliseconds: Int64
+        let nextSyncMilliseconds: Int64
     }
 
     /// Called by the log thread.
@@ -102,7 +103,8 @@ final class LogPump: @unchecked Sendable {
         return Rest(
             position: position, hasBatch: !batch.isEmpty, hasOpenGroup: openGroups > 0,
             hasUnsynced: writer.durablePosition < writer.endPosition, isDiskFull: counts.diskIsFull,
-            lastWriteMilliseconds: lastWriteMilliseconds)
+            lastWriteMilliseconds: lastWriteMilliseconds,
+            nextSyncMilliseconds: lastSyncMilliseconds + syncPauseMilliseconds)
     }
 
     private func obey(_ requests: [LogControl.Request], isEnding: Bool, _ now: Int64) throws(StorageError) {

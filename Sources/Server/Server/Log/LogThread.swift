@@ -21,11 +21,19 @@ final class LogThread {
     /// A partition was locked when the lease was renewed, so its clock must be checked soon.
     private var hasMissedPartition = false
     private var isEnding = false
+    /// The last pause did not run out, so the mailbox may have a request.
+    private var wasWoken = true
+    /// When the thread last found a frame that this node wrote.
+    private var ownWriteMilliseconds = Int64.min
     /// When the shutdown began to wait for room on a full disk.
     private var roomlessSinceMilliseconds: Int64?
 
     /// The interval while there are writes. Longer pauses make larger batches.
     private static let paceMilliseconds = 5
+    /// The same while only peers write. They keep their frames until this node has synced them.
+    private static let collectingMilliseconds: Int64 = 50
+    /// Writes count as going on for this long after the last one.
+    private static let busyMilliseconds: Int64 = 200
     private static let leaseCheckMilliseconds: Int64 = 250
     private static let leaseRetryMilliseconds: Int64 = 10
     /// A clean shutdown waits this long for room on a full disk.
@@ -81,9 +89,10 @@ final class LogThread {
     }
 
     private func turn() throws(StorageError) -> LogPump.Rest {
-        let requests = control.mailbox.takeAll()
+        let requests = exchange(&wasWoken, with: true) ? control.mailbox.takeAll() : []
         if requests.contains(where: { $0.isEnd }) { isEnding = true }
         let now = SystemClock.monotonicMilliseconds
+        if control.buffer.takeOwnEntries() { ownWriteMilliseconds = now }
         let formerLease = control.buffer.leaseMilliseconds
         // Other threads may run the pump meanwhile, so no client's replies wait for this.
         try renewLease(now)
@@ -128,20 +137,24 @@ final class LogThread {
         // The rest of the transaction follows shortly; if its writer waits for room, it wakes this thread.
         if rest.hasOpenGroup { return pause(milliseconds: 1) }
         if rest.hasBatch { return pause(milliseconds: 50) }
-        let hasWritten = SystemClock.monotonicMilliseconds - rest.lastWriteMilliseconds < 200
+        let now = SystemClock.monotonicMilliseconds
         let isSynchronous = control.buffer.isSynchronous.load(ordering: .relaxed)
-        if rest.hasUnsynced || hasWritten, !isSynchronous {
-            return pause(milliseconds: hasWritten ? Self.paceMilliseconds : 50)
+        let isBusy = !isSynchronous && rest.lastWriteMilliseconds > now - Self.busyMilliseconds
+        if isBusy, ownWriteMilliseconds > now - Self.busyMilliseconds || control.buffer.tellsOnlyDurable {
+            return pause(milliseconds: Self.paceMilliseconds)
         }
-        guard control.notifier.arm(shared.node.backlog, seen: rest.position) else {
+        control.isCollecting.store(isBusy, ordering: .relaxed)
+        guard control.notifier.arm(shared.node.backlog, seen: rest.position, unless: control.leavesToTimer) else {
             // The loops sync by themselves, and this thread would only contend with them.
             if isSynchronous, pump.isDiskQuick.load(ordering: .relaxed) { pause(milliseconds: 1) }
             return
         }
-        pause(milliseconds: hasMissedPartition ? Int(Self.leaseRetryMilliseconds) : 500)
+        var longest = hasMissedPartition ? Self.leaseRetryMilliseconds : isBusy ? Self.collectingMilliseconds : 500
+        if rest.hasUnsynced { longest = min(longest, max(rest.nextSyncMilliseconds - now, 1)) }
+        pause(milliseconds: Int(longest))
         control.notifier.disarm()
     }
 
     /// Ends early if another thread posts a request, or waits for room in the backlog.
-    private func pause(milliseconds: Int) { _ = poller.wait(timeoutMilliseconds: milliseconds) }
+    private func pause(milliseconds: Int) { wasWoken = poller.wait(timeoutMilliseconds: milliseconds) > 0 }
 }
