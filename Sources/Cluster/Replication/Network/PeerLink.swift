@@ -93,7 +93,7 @@ final class PeerLink {
         output.deallocate()
     }
 
-    var isEstablished: Bool { peer != nil && !isClosing }
+    var isEstablished: Bool { peerReplica != nil && !isClosing }
 
     /// Sends the changes to the member table since the last time.
     func sendChanges(_ members: MemberTable) {

@@ -243,7 +243,7 @@ extension PeerNetwork {
     func noteLife(of link: PeerLink, _ now: Moment) {
         link.heardMilliseconds = now.monotonicMilliseconds
         link.wasPausedForLog = false
-        if let peer = link.peer { detector.heard(from: peer.replica, now) }
+        if let peer = link.peerReplica { detector.heard(from: peer, now) }
     }
 
     /// The other end has proved that it belongs to the cluster.
@@ -277,7 +277,7 @@ extension PeerNetwork {
     public func receive(link number: Int, _ bytes: inout ByteBuffer, _ now: Moment) {
         guard let link = link(number), !link.isClosing else { return bytes.removeAll() }
         setStreamClock(now)
-        if link.peer == nil { hasNews = true }
+        if link.peerReplica == nil { hasNews = true }
         noteLife(of: link, now)
         guard let sealed = link.sealed else { return takeMessages(&bytes, link, now) }
         open(link, sealed: sealed, bytes: &bytes, now: now)
@@ -287,13 +287,14 @@ extension PeerNetwork {
 
     private func takeMessages(_ bytes: inout ByteBuffer, _ link: PeerLink, _ now: Moment) {
         while !link.isClosing {
-            let limit = link.peer == nil ? MessageEnvelope.bytesMaxBeforeHandshake : MessageEnvelope.wholeBytesMax
+            let limit =
+                link.peerReplica == nil ? MessageEnvelope.bytesMaxBeforeHandshake : MessageEnvelope.wholeBytesMax
             do {
                 guard let (message, byteCount, latest) = try LinkMessage.decode(bytes.view, bytesMax: limit) else {
                     return
                 }
                 link.bytesReceived &+= UInt64(byteCount)
-                if link.peer == nil {
+                if link.peerReplica == nil {
                     advance(link, message, now)
                 } else if case .relay(.part(let origin, _, _, _)) = message {
                     take(message, link, now)

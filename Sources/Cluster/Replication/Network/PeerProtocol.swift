@@ -31,11 +31,11 @@ extension PeerProtocol {
     func send(on link: PeerLink, _ now: Moment) -> Bool { false }
     func annotate(_ heartbeat: inout Heartbeat, _ now: Moment) {}
 
-    var node: Node { network.node }
-    var settings: ReplicationSettings { network.settings }
-    var nodeID: UInt8 { network.nodeID }
-    var replica: Replica { network.replica }
-    var faults: ReplicatorFaults { network.faults }
+    @inline(always) var node: Node { network.node }
+    @inline(always) var settings: ReplicationSettings { network.settings }
+    @inline(always) var nodeID: UInt8 { network.nodeID }
+    @inline(always) var replica: Replica { network.replica }
+    @inline(always) var faults: ReplicatorFaults { network.faults }
 
     func log(_ severity: LogSeverity, _ text: String) { network.log(severity, text) }
 }

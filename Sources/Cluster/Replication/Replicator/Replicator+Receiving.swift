@@ -321,10 +321,10 @@ extension Replicator {
 
     /// Whether any of the peer's own writes is missing. Until they arrive, its heartbeats cannot be accepted.
     func hasHoles(_ link: PeerLink) -> Bool {
-        guard let peer = link.peer else { return true }
+        guard let peer = link.peerReplica else { return true }
         if held.isEmpty, repair.isEmpty { return link.receiving.comparison.awaitsReport }
         let filling = network.holdings.filling
-        return link.receiving.comparison.awaitsReport || held.count(origin: peer.replica, except: filling) > 0
+        return link.receiving.comparison.awaitsReport || held.count(origin: peer, except: filling) > 0
             || repair.isNeeded(link: link.number, ofOrigin: true, except: filling)
     }
 
@@ -334,7 +334,7 @@ extension Replicator {
         network.notify(.streamApplied(link))
         link.receiving.appliedPosition = link.receiving.receivedPosition
         link.receiving.framesApplied = link.receiving.framesReceived
-        if let peer = link.peer { network.change(peer.replica) { $0.resumePosition = link.receiving.appliedPosition } }
+        if let peer = link.peerReplica { network.change(peer) { $0.resumePosition = link.receiving.appliedPosition } }
         guard let heartbeat = link.receiving.heartbeat else { return }
         link.receiving.heartbeat = nil
         take(heartbeat, link, now)

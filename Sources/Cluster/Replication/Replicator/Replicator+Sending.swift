@@ -158,6 +158,7 @@ extension Replicator {
         let limit = min(heartbeatPosition > link.sending.cursor ? heartbeatPosition : .max, network.sendableEnd)
         guard link.sending.cursor < limit || link.sending.owesPosition else { return false }
         let place = link.streamPlace
+        let backlog = node.backlog
         var isLost = false
         while link.sending.cursor < limit, outgoing.count < framesMessageBytesMax {
             if case let next = link.sending.filter.nextCandidate(from: link.sending.cursor), next > link.sending.cursor
@@ -167,7 +168,7 @@ extension Replicator {
                 continue
             }
             let before = outgoing.count
-            switch node.backlog.read(at: link.sending.cursor, into: &outgoing) {
+            switch backlog.read(at: link.sending.cursor, into: &outgoing) {
             case .frame(let next):
                 link.sending.cursor = next
                 link.sending.filter.apply(to: &outgoing, from: before)

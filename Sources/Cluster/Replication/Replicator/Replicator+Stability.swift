@@ -163,10 +163,10 @@ extension Replicator {
     /// Logs the settle cut periodically, so that replay need not keep all history. Skipped if the logged cut has
     /// already passed every entry.
     private func enterSettleCut() {
-        guard node.backlog.log != nil else { return }
-        noteNews()
         let now = executor.context.pointee.nowMilliseconds
-        if announcing.cutsEntered.lacks(settleCut: stability.settleCut, nowMilliseconds: now) { enterCuts() }
+        guard node.backlog.log != nil, announcing.cutsEntered.isOld(nowMilliseconds: now) else { return }
+        noteNews()
+        if announcing.cutsEntered.lacks(settleCut: stability.settleCut) { enterCuts() }
     }
 
     private func noteNews() {

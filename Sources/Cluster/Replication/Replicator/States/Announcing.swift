@@ -58,10 +58,10 @@ struct CutsEntered {
             || newFences.stamps.contains { isWorthEntering($0, over: fences[$0.replica]) }
     }
 
-    /// True once a second at most.
-    func lacks(settleCut newCut: Stamp, nowMilliseconds now: Int64) -> Bool {
-        isWorthEntering(newCut, over: settleCut) && (now >= unixMilliseconds + 1000 || now < unixMilliseconds)
-    }
+    func lacks(settleCut newCut: Stamp) -> Bool { isWorthEntering(newCut, over: settleCut) }
+
+    /// Whether the last entry is a second old.
+    func isOld(nowMilliseconds now: Int64) -> Bool { now >= unixMilliseconds + 1000 || now < unixMilliseconds }
 
     private func isWorthEntering(_ stamp: Stamp, over entered: Stamp) -> Bool {
         stamp > entered && entered.unixMilliseconds <= newsMilliseconds
