@@ -42,6 +42,53 @@ import Testing
         }
     }
 
+    @Test("A node logs its peers' frames in large batches, and its own writes at once") func loggedBatches() {
+        simulate(Layout(fsync: "everysec")) { cluster in
+            cluster.pass(milliseconds: 3000)
+            cluster.writing(at: 1, { ["INCR n\($0 % 9)"] }) {
+                func wakeUps() -> Int { cluster[2].process?.wakeUps.first { $0.thread == "a2-log" }?.count ?? 0 }
+                let before = wakeUps()
+                cluster.pass(milliseconds: 1000)
+                cluster.expect(wakeUps() - before < 60, "\(wakeUps() - before) wake-ups in a second")
+                for round in 0..<3 {
+                    cluster.pass(milliseconds: 300 + cluster.random(below: 50))
+                    cluster.cutting(cluster.paths(cluster[2])) {
+                        cluster.ask(cluster[2], "SET own \(round)")
+                        cluster.pass(milliseconds: 8)
+                        cluster[2].process?.kill()
+                    }
+                    cluster.start(cluster[2])
+                    cluster.awaitReady([cluster[2]])
+                    cluster.expect("GET own", at: 2, gives: "\(round)")
+                }
+            }
+        }
+    }
+
+    @Test("A busy node reads from far peers when it sends, and their writes are little later for it") func farPeers() {
+        var layout = Layout(regions: [1, 1, 1], fsync: "everysec")
+        layout.delayMicroseconds = 60_000
+        simulate(layout) { cluster in
+            func wakeUps() -> Int { cluster[1].process?.wakeUps.first { $0.thread == "a2-peers" }?.count ?? 0 }
+            func commands(_ number: Int) -> [String] { ["INCR n\(number % 9)"] }
+            cluster.pass(milliseconds: 5000)
+            cluster.writing(at: 1, commands) {
+                cluster.writing(at: 2, commands) {
+                    cluster.writing(at: 3, commands) {
+                        cluster.pass(milliseconds: 200)
+                        let before = wakeUps()
+                        cluster.pass(milliseconds: 1000)
+                        cluster.expect(wakeUps() - before < 140, "\(wakeUps() - before) wake-ups in a second")
+                        cluster.ask(cluster[2], "SET far 1")
+                        cluster.pass(milliseconds: 95)
+                        cluster.expect("GET far", at: 1, gives: "1")
+                    }
+                }
+            }
+            cluster.awaitEqualData([1, 2, 3])
+        }
+    }
+
     @Test("An idle node reclaims a key as soon as it expires") func idleExpiry() {
         simulate(Layout(regions: [1], fsync: "everysec")) { cluster in
             for lifetime in stride(from: 6000, to: 7000, by: 250) {

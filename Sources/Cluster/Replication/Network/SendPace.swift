@@ -1,7 +1,7 @@
 /// Decides when new frames are sent: at once on a quiet node, and in batches on a busy one.
 ///
 /// A batch costs a wake-up and system calls on every node, which is far more than its frames do. So each batch uses up
-/// credit, which returns with time. The price grows with the number of frames, up to a limit. So sparse writes, which
+/// credit, which returns with time. The price grows with the square of the frames, up to a limit. So sparse writes, which
 /// a delay would not join, are sent at once, while dense ones run out of credit and collect in ever larger batches.
 /// Batches are cheaper while a client waits for them, here or on a peer, and dearer if every peer is far away.
 import A2Membership
@@ -38,6 +38,11 @@ struct SendPace {
     var isBatching: Bool { creditMicroseconds <= 0 }
     /// Clients of this node wait for acknowledgements.
     var isAwaited: Bool { nowMilliseconds < awaitedUntilMilliseconds }
+    /// Every peer is so far away that its messages may wait for the next batch, which saves their own wake-ups.
+    var hidesInput: Bool {
+        isBatching && hiddenMicroseconds >= Self.batchMicroseconds && nowMilliseconds >= hurriedUntilMilliseconds
+    }
+
     var isBusy: Bool { batchesWithoutPause > Self.burstBatches }
 
     func nextMilliseconds(tellableEnd: UInt64) -> Int64 {
@@ -78,7 +83,8 @@ struct SendPace {
     /// The first message of a batch stands for all of it. A piece of a large frame has the count 0.
     mutating func noteFramesSent(count: Int) {
         guard let limit = unpaidMicrosecondsMax.take() else { return }
-        creditMicroseconds -= min(max(Int64(max(count, 1)) * Self.frameMicroseconds, hiddenMicroseconds), limit)
+        let frames = Int64(min(max(count, 1), 16))
+        creditMicroseconds -= min(max(frames * frames * Self.frameMicroseconds, hiddenMicroseconds), limit)
         lastBatchMilliseconds = nowMilliseconds
         batchesWithoutPause += 1
     }

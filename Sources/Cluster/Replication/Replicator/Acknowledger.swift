@@ -24,6 +24,7 @@ struct Acknowledger {
     init(_ network: PeerNetwork) { self.network = network }
 
     private var node: Node { network.node }
+    var hasWaiters: Bool { waitersMilliseconds > network.now.monotonicMilliseconds - Self.waitersMillisecondsMax }
 
     mutating func tick(hasHoles: (PeerLink) -> Bool) {
         acknowledgeDurable()
@@ -92,8 +93,7 @@ struct Acknowledger {
         acknowledgement.holdingNumber = link.receiving.question.sentNumber
         acknowledgement.lagging = serving.subtracting(link.receiving.question.newCopies.caughtUp)
         acknowledgement.relayedNumber = link.relayInbox.nextNumber
-        acknowledgement.hasWaiters =
-            waitersMilliseconds > network.now.monotonicMilliseconds - Self.waitersMillisecondsMax
+        acknowledgement.hasWaiters = hasWaiters
         acknowledgement.isSaturated = load.isSaturated && applied == link.receiving.receivedPosition
         link.send(.acknowledgement(acknowledgement))
         link.receiving.echoUnixMilliseconds = 0

@@ -72,6 +72,11 @@ public final class PeerStack<Locking: PartitionLocking> {
     }
 
     public var logEntriesWritten: UInt64 { replicator.executor.context.pointee.logEntriesWritten }
+    /// Whether the driver may leave the input of the links unread until the deadline of the last turn.
+    public var defersInput: Bool {
+        network.isBatching && network.pace.hidesInput && replicator.isSteady && !replicator.acknowledger.hasWaiters
+    }
+
     public var hasAllOwnWrites: Bool { replicator.hasAllOwnWrites }
 
     /// Call once, before anything else.

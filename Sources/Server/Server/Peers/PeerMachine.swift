@@ -43,6 +43,8 @@ protocol PeerMachine: ~Copyable {
     mutating func logRead(link: Int, _ outcome: LogReadOutcome, _ now: Moment)
     /// New frames wait for the deadline of the last turn, so they need not wake the thread.
     var isBatching: Bool { get }
+    /// The same for the input of the links.
+    var defersInput: Bool { get }
     /// The number of log entries that the machine has written so far.
     var logEntriesWritten: UInt64 { get }
     /// Whether the node is sure to have all its own writes.
@@ -69,6 +71,7 @@ extension PeerMachine where Self: ~Copyable {
     func encrypted(link: Int, binding: [UInt8]) {}
     func take(_ notice: DirectLinkNotice, _ now: Moment) {}
     var isBatching: Bool { false }
+    var defersInput: Bool { false }
     var logEntriesWritten: UInt64 { 0 }
     mutating func logRead(link: Int, _ outcome: LogReadOutcome, _ now: Moment) {}
 }

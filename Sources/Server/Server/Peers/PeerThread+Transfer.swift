@@ -8,7 +8,7 @@ import A2TLS
 import Synchronization
 
 extension PeerThread where Machine: ~Copyable {
-    /// A link that has sent this much at once may have more to send.
+    /// A link that has moved this much at once may have more to move.
     private static var bulkBytesMin: Int { 64 * 1024 }
     private static var outputBytesKept: Int { 256 * 1024 }
     private static var closeMillisecondsMax: Int64 { 1000 }
@@ -16,6 +16,7 @@ extension PeerThread where Machine: ~Copyable {
     // MARK: Receiving
 
     func receiveAll() {
+        hasReceivedBulk = false
         for socket in orderedSockets {
             switch socket.state {
             case .dialling: continue
@@ -35,6 +36,7 @@ extension PeerThread where Machine: ~Copyable {
         let delay = machine.deliveryDelayMilliseconds(link: socket.link)
         let count = socket.receive(delayMilliseconds: delay, nowMilliseconds: now.monotonicMilliseconds)
         control.inputBytes.add(UInt64(count), ordering: .relaxed)
+        if count >= Self.bulkBytesMin { hasReceivedBulk = true }
         if count > 0 { deliver(socket) }
         if let reason = socket.endReason, socket.delayed.isEmpty, socket.isOpen { finish(socket, reason) }
     }

@@ -39,6 +39,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     var now: Moment
     /// Something has happened since the machine's last turn.
     var needsTurn = true
+    /// A link has just brought so much that more may be waiting at its sender.
+    var hasReceivedBulk = false
     /// The machine's log entry count when the log thread was last woken.
     private var logEntriesSeen: UInt64 = 0
     /// Accepting failed for lack of descriptors, and is paused until this time.
@@ -59,6 +61,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
 
     static var wakeUpToken: UInt64 { .max }
     static var listenerTokenFirst: UInt64 { .max - 64 }
+    private static var deferredMillisecondsMax: Int64 { 16 }
     private static var cloggedMilliseconds: Int64 { 10 }
     private static var goodbyeMilliseconds: Int64 { 2000 }
 
@@ -121,6 +124,12 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     }
 
     private func sleep(until wantedMilliseconds: Int64, backlogSeen: UInt64) {
+        if defersInput {
+            probe("the messages of far peers wait for the next batch")
+            let timeout = min(wantedMilliseconds - SystemClock.monotonicMilliseconds, Self.deferredMillisecondsMax)
+            if timeout > 0 { control.wakeUp.wait(timeoutMilliseconds: Int(timeout)) }
+            return takeEvents(count: poller.wait(timeoutMilliseconds: 0))
+        }
         var wake = wantedMilliseconds
         for socket in orderedSockets {
             if let deadline = socket.deadlineMilliseconds { wake = min(wake, deadline) }
@@ -137,6 +146,16 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         if isArmed, !control.notifier.arm(shared.node.backlog, seen: backlogSeen) { timeout = 0 }
         let count = poller.wait(timeoutMilliseconds: Int(clamping: timeout))
         if isArmed { control.notifier.disarm() }
+        takeEvents(count: count)
+    }
+
+    /// Only the mailbox wakes the thread then. A bulk transfer would stall in the meantime, and a handshake should not.
+    private var defersInput: Bool {
+        phase == .running && !needsTurn && !hasReceivedBulk && machine.defersInput
+            && orderedSockets.allSatisfy { $0.isOpen && $0.hasRoom && !$0.wantsReading && !$0.isUnauthenticated }
+    }
+
+    private func takeEvents(count: Int) {
         now = Self.moment
         for position in 0..<count { take(poller[position]) }
         receiveAll()
