@@ -42,7 +42,7 @@ import Testing
             cell.insert(Patch(stamp: stamp, target: .zero, operations: [operation]))
             #expect(cell.patches.count == count + (isNew ? 1 : 0))
             guard isNew else { continue }
-            let isApplied = cell.apply(patchAt: cell.patchIndex(from: stamp), winner: nil, to: &shown)
+            let isApplied = cell.apply(patchAt: cell.patches.position(from: stamp), winner: nil, to: &shown)
             #expect(isApplied && shown == cell.visible)
         }
     }

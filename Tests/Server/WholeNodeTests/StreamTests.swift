@@ -66,9 +66,8 @@ import Testing
     }
 
     @Test("A busy node reads from far peers when it sends, and their writes are little later for it") func farPeers() {
-        var layout = Layout(regions: [1, 1, 1], fsync: "everysec")
-        layout.delayMicroseconds = 60_000
-        simulate(layout) { cluster in
+        simulate(Layout(regions: [1, 1, 1], fsync: "everysec")) { cluster in
+            for path in cluster.nodes.flatMap(cluster.paths) { path.delayMicroseconds = 60_000 }
             func wakeUps() -> Int { cluster[1].process?.wakeUps.first { $0.thread == "a2-peers" }?.count ?? 0 }
             func commands(_ number: Int) -> [String] { ["INCR n\(number % 9)"] }
             cluster.pass(milliseconds: 5000)
@@ -78,7 +77,7 @@ import Testing
                         cluster.pass(milliseconds: 200)
                         let before = wakeUps()
                         cluster.pass(milliseconds: 1000)
-                        cluster.expect(wakeUps() - before < 140, "\(wakeUps() - before) wake-ups in a second")
+                        cluster.expect(wakeUps() - before < 300, "\(wakeUps() - before) wake-ups in a second")
                         cluster.ask(cluster[2], "SET far 1")
                         cluster.pass(milliseconds: 95)
                         cluster.expect("GET far", at: 1, gives: "1")

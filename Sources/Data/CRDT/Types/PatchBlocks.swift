@@ -61,6 +61,7 @@ public struct PatchBlocks: RandomAccessCollection, MutableCollection, Equatable,
     }
 
     private func place(of position: Int) -> (block: Int, offset: Int) {
+        if position < earlier[0].end { return (0, position) }
         let block = firstPosition(below: earlier.count) { earlier[$0].end > position }
         return (block, position - start(of: block))
     }
@@ -71,11 +72,15 @@ public struct PatchBlocks: RandomAccessCollection, MutableCollection, Equatable,
     func position(from stamp: Stamp) -> Int {
         if latest.isEmpty || latest[latest.count - 1].stamp < stamp { return count }
         if latest[latest.count - 1].stamp == stamp { return count - 1 }
+        func isReached(_ patch: Patch) -> Bool {
+            countVisit()
+            return patch.stamp >= stamp
+        }
         let block = firstPosition(below: earlier.count) {
-            earlier[$0].patches[earlier[$0].patches.count - 1].stamp >= stamp
+            isReached(earlier[$0].patches[earlier[$0].patches.count - 1])
         }
         let patches = block < earlier.count ? earlier[block].patches : latest
-        return start(of: block) + firstPosition(below: patches.count) { patches[$0].stamp >= stamp }
+        return start(of: block) + firstPosition(below: patches.count) { isReached(patches[$0]) }
     }
 
     @inline(always)
@@ -83,7 +88,6 @@ public struct PatchBlocks: RandomAccessCollection, MutableCollection, Equatable,
         var low = 0
         var high = count
         while low < high {
-            countVisit()
             let middle = (low + high) / 2
             if isReached(middle) { high = middle } else { low = middle + 1 }
         }
