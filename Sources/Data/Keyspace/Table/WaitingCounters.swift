@@ -159,6 +159,7 @@ extension WaitingCounters.Place {
     /// Settles the cells that wait here. One that was written after the cut goes to the end of the queue.
     func settle(upTo cut: Stamp, _ partition: inout Partition, _ context: inout ExecutionContext) {
         if let owner = owner(in: partition.tables), owner.waits {
+            if settlesClosed(owner, upTo: cut, &partition) { return }
             _ = owner.openCollection(database: Int(database), &partition)
         }
         guard let table = table(in: partition.tables) else { return }
@@ -173,6 +174,26 @@ extension WaitingCounters.Place {
                 if !handle.settleCompactly(position) { handle.state.store(for: handle) }
             }
         }
+    }
+
+    /// Most marks of a closed collection are too recent, or have nothing to drop, and opening it would cost more than its
+    /// write did. Returns false, and changes nothing, if it must be opened.
+    private func settlesClosed(_ owner: Entry, upTo cut: Stamp, _ partition: inout Partition) -> Bool {
+        guard owner.isClosed, ClosedCollection(owner: owner).isHashInMemory, !partition.isStandalone,
+            hash == partition.tables[Int(database)].deadlineHash
+        else { return false }
+        var value = MarkedValue()
+        ClosedCollection(owner: owner).withMarks { value = MarkedValue($0) }
+        guard value.modified <= cut else {
+            partition.waitingCounters.append(written(at: value.modified))
+            return true
+        }
+        // A single EXPIRE is the deciding mark, so `keepDecidingMark` would leave it as it is.
+        guard value.marks.count == 1, value.marks[0].flags.intersection(.roles) == .expire,
+            value.marks[0].deadline > cut.unixMilliseconds, value.marks[0].deadline != Lifetime.never
+        else { return false }
+        owner.waits = false
+        return true
     }
 
     /// Calls `body` with the handle of a cell, which it stores in another form with the same value.
