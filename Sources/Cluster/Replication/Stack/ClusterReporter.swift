@@ -16,6 +16,10 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     private var eviction = EvictionWatch()
     private var seniority = Seniority()
     private var dueMilliseconds: Int64 = 0
+    /// The activity at the last report.
+    private var activity: UInt64 = 0
+    /// A quiet node puts the next report off until this time, unless frames come or go.
+    private var quietUntilMilliseconds: Int64 = 0
 
     init(_ replicator: Replicator<Locking>) {
         network = replicator.network
@@ -24,17 +28,35 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
 
     func handle(_ event: PeerEvent, _ now: Moment) {
         switch event {
-        case .statusChanged: dueMilliseconds = min(dueMilliseconds, now.monotonicMilliseconds)
+        case .statusChanged:
+            dueMilliseconds = min(dueMilliseconds, now.monotonicMilliseconds)
+            quietUntilMilliseconds = 0
+        case .linkClosed, .membersChanged, .holdingsChanged, .planChanged: quietUntilMilliseconds = 0
         case .enteredCluster: publish(now)
         case .linkEstablished(let link, _): announceEntrance(on: link)
         default: break
         }
     }
 
-    func nextTickMilliseconds(_ now: Moment) -> Int64 { dueMilliseconds }
+    func nextTickMilliseconds(_ now: Moment) -> Int64 {
+        activity == presentActivity ? max(dueMilliseconds, quietUntilMilliseconds) : dueMilliseconds
+    }
+
+    private var presentActivity: UInt64 { node.backlog.end &+ network.counters.framesReceived }
+
+    /// Whether nothing is under way, and no failure is in sight. This timer also runs the failure detector.
+    private func isQuiet(_ report: ClusterReport) -> Bool {
+        report.isMember && replicator.isSteady && !network.detector.isDiskLate
+            && report.peers.allSatisfy { peer in
+                !peer.isPresent
+                    || peer.outgoing == .up && peer.incoming == .up && peer.pendingFrames == 0
+                        && network.detector.condition(of: peer.replica) == .alive
+                        && (peer.silentMilliseconds ?? .max) <= settings.timing.heartbeatIdleMilliseconds
+            }
+    }
 
     func publishIfDue(_ now: Moment) {
-        if now.monotonicMilliseconds >= dueMilliseconds { publish(now) }
+        if now.monotonicMilliseconds >= nextTickMilliseconds(now) { publish(now) }
     }
 
     func publish(_ now: Moment) {
@@ -75,6 +97,11 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         }
         if settings.entrance != nil { updateSeniority(report.peers.filter(\.isPresent), now) }
         report.entrance = entrance
+        let isUnchanged = activity == presentActivity
+        activity = presentActivity
+        quietUntilMilliseconds =
+            isUnchanged && isQuiet(report)
+            ? now.monotonicMilliseconds + settings.timing.detector.probeMilliseconds / 4 : 0
         node.cluster.withLock { $0 = report }
         replicator.executor.publishCounters()
     }

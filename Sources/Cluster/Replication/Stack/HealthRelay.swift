@@ -11,7 +11,7 @@ final class HealthRelay: PeerProtocol {
     private var sent: (number: Int, codes: [Finding.Code], milliseconds: Int64)?
     private var dueMilliseconds = Int64.min
 
-    /// The relay has no timer, because `ClusterReporter` causes a turn this often.
+    /// The relay has no timer, because `ClusterReporter` causes a turn several times a second.
     private static let lookMilliseconds: Int64 = 100
     /// A report with the same codes is sent only to refresh its figures.
     private static let refreshMilliseconds: Int64 = 3000

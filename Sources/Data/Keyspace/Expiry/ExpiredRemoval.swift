@@ -130,6 +130,8 @@ public final class ExpiredRemoval {
         selected += fields
     }
 
+    var hasOrphans: Bool { orphans.count > 0 }
+
     func exchangeOrphans(with other: ExpiredRemoval) { swap(&orphans, &other.orphans) }
 
     /// Call when storing a cell that has lifetime marks but no value, or the marks of an empty collection.
@@ -143,7 +145,6 @@ public final class ExpiredRemoval {
 
     /// A step of the sweep.
     func selectOrphans(_ partition: borrowing Partition, at now: Int64) {
-        if orphans.count == 0 { return }
         while let (stamp, cell) = orphans.pop(where: {
             $0.unixMilliseconds <= now - partition.causal.waitMilliseconds(after: $0)
         }) {

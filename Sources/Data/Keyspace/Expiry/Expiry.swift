@@ -54,6 +54,12 @@ extension Partition {
     /// No key here expires earlier, unless a sweep is under way.
     public var earliestDeadlineMilliseconds: Int64 { mutating get { deadlines.earliestMilliseconds } }
 
+    /// The sweep has nothing to do before this time, unless the partition is written.
+    public mutating func nextSweepMilliseconds(_ context: inout ExecutionContext) -> Int64 {
+        let sweep = sweep
+        return sweep.isUnderWay ? .min : sweep.startMilliseconds(&self, &context)
+    }
+
     /// No key or field here expires earlier.
     public var nextExpiryMilliseconds: Int64 { mutating get { sweep.isUnderWay ? 0 : deadlines.earliestMilliseconds } }
 

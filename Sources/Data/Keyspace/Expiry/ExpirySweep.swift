@@ -30,6 +30,14 @@ final class ExpirySweep {
 
     var isUnderWay: Bool { range != nil }
 
+    /// When the next sweep begins, unless the partition is written or clients begin to listen for expiries.
+    func startMilliseconds(_ partition: inout Partition, _ context: inout ExecutionContext) -> Int64 {
+        let due = partition.earliestDeadlineMilliseconds
+        guard due < nextMilliseconds else { return due }
+        let haste = isExpiryHeard(&partition, &context) ? max(restMilliseconds - Self.heardRestMillisecondsMax, 0) : 0
+        return max(due, nextMilliseconds - haste)
+    }
+
     func endPause() { nextMilliseconds = .min }
 
     /// One slice of the sweep: at most `bucketsMax` buckets. Returns whether there is more to do now.
@@ -39,12 +47,9 @@ final class ExpirySweep {
     ) -> Bool {
         let now = context.nowMilliseconds
         if context.audience.followedDatabases == .max { return false }
-        if mayWrite { partition.removal.selectOrphans(partition, at: now) }
+        if mayWrite, partition.removal.hasOrphans { selectOrphans(&partition, at: now) }
         if !isUnderWay {
-            guard partition.earliestDeadlineMilliseconds <= now else { return false }
-            let haste =
-                isExpiryHeard(&partition, &context) ? max(restMilliseconds - Self.heardRestMillisecondsMax, 0) : 0
-            guard nextMilliseconds <= now + haste else { return false }
+            guard startMilliseconds(&partition, &context) <= now else { return false }
             visited = 0
             reclaimed = 0
             partition.resizeDeadlineIndex()
@@ -84,6 +89,12 @@ final class ExpirySweep {
             left -= 1
         }
         return true
+    }
+
+    /// Not inlined, because the call copies the partition.
+    @inline(never)
+    private func selectOrphans(_ partition: inout Partition, at now: Int64) {
+        partition.removal.selectOrphans(partition, at: now)
     }
 
     private func beginRange(from start: UInt64, _ deadlines: borrowing DeadlineIndex, _ now: Int64) {

@@ -79,7 +79,8 @@ extension Executor {
     public func urgentMaintenanceMilliseconds(_ index: Int) -> Int64 {
         if reserved.contains(index) { return .min }
         return sliceUnlessParked(of: index) {
-            node.listeners[index].stalled.isEmpty ? partitions[index].pointee.earliestDeadlineMilliseconds : .min
+            node.listeners[index].stalled.isEmpty
+                ? partitions[index].pointee.nextSweepMilliseconds(&context.pointee) : .min
         } ?? .min
     }
 

@@ -4,10 +4,11 @@ import A2Base
 import Synchronization
 
 public final class LoopStatistics: Sendable {
-    /// Per row: calls, ticks, rejected, failed, and a histogram of durations by powers of two of ticks. A last row
-    /// has the waits of clients.
+    /// Per row: calls, ticks, rejected, failed, and a histogram of durations by powers of two of ticks. A further row
+    /// has the waits of clients, and a last word counts the calls of all rows.
     private nonisolated(unsafe) let rows: UnsafeMutablePointer<Atomic<UInt64>>
     private let rowCount: Int
+    private let totalWord: Int
     /// Error replies by code ("ERR", "WRONGTYPE" …); rare, so a lock-free list is not worth it.
     private let errors = Guarded<[(code: [UInt8], count: UInt64)]>([])
     /// Those that applications have got since `takeFailures`.
@@ -26,12 +27,13 @@ public final class LoopStatistics: Sendable {
 
     public init(rowCount: Int) {
         self.rowCount = rowCount
-        rows = .allocate(capacity: (rowCount + 1) * Self.wordsPerRow)
-        for index in 0..<(rowCount + 1) * Self.wordsPerRow { (rows + index).initialize(to: Atomic(0)) }
+        totalWord = (rowCount + 1) * Self.wordsPerRow
+        rows = .allocate(capacity: totalWord + 1)
+        for index in 0...totalWord { (rows + index).initialize(to: Atomic(0)) }
     }
 
     deinit {
-        rows.deinitialize(count: (rowCount + 1) * Self.wordsPerRow)
+        rows.deinitialize(count: totalWord + 1)
         rows.deallocate()
     }
 
@@ -44,6 +46,7 @@ public final class LoopStatistics: Sendable {
     @inline(__always)
     public func count(_ row: Int, ticks: UInt64) {
         let first = row &* Self.wordsPerRow
+        bump(totalWord, 1)
         bump(first, 1)
         bump(first &+ 1, ticks)
         bump(first &+ 4 &+ min(64 &- ticks.leadingZeroBitCount, Self.histogramBuckets &- 1), 1)
@@ -86,11 +89,7 @@ public final class LoopStatistics: Sendable {
     }
 
     /// The number of commands that this loop has run.
-    public var commandCount: UInt64 {
-        var sum: UInt64 = 0
-        for row in 0..<rowCount { sum &+= rows[row * Self.wordsPerRow].load(ordering: .relaxed) }
-        return sum
-    }
+    public var commandCount: UInt64 { rows[totalWord].load(ordering: .relaxed) }
 
     func callCount(_ row: Int) -> UInt64 { rows[row * Self.wordsPerRow].load(ordering: .relaxed) }
 
@@ -130,7 +129,7 @@ public final class LoopStatistics: Sendable {
 
     /// CONFIG RESETSTAT. A counter that its owner is updating concurrently may survive the reset.
     public func reset() {
-        for index in 0..<(rowCount + 1) * Self.wordsPerRow { rows[index].store(0, ordering: .relaxed) }
+        for index in 0...totalWord { rows[index].store(0, ordering: .relaxed) }
         errors.withLock { $0.removeAll() }
         baseline.values = published.values
     }

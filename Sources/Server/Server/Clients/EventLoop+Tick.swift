@@ -13,12 +13,14 @@ extension EventLoop {
     /// A sum that stays the same while the whole node is idle.
     private var activity: UInt64 {
         UInt64(truncatingIfNeeded: node.process.traffic().inputBytes) &+ node.backlog.end
-            &+ node.cluster.withLock { $0.framesApplied } &+ UInt64(truncatingIfNeeded: node.memory.dataBytes)
+            &+ node.cluster.withLock { $0.framesApplied }
     }
 
     func tick() {
         let now = steadyMilliseconds
-        upkeep.beginTick(at: now, unixMilliseconds: executor.context.pointee.nowMilliseconds, activity: activity)
+        upkeep.beginTick(
+            at: now, unixMilliseconds: executor.context.pointee.nowMilliseconds, activity: activity,
+            dataBytes: node.memory.dataBytes)
         let pausedUntil = shared.pausedUntil.load(ordering: .relaxed)
         if pausedUntil > 0, pausedUntil <= now {
             _ = shared.pausedUntil.compareExchange(expected: pausedUntil, desired: 0, ordering: .relaxed)

@@ -1,6 +1,7 @@
 /// Background work in slices on one loop's share of the partitions: expiry, spilling, eviction, compaction, rehashing.
 ///
-/// A round over the partitions begins with every tick. On an idle node it begins once a second, or when a key expires.
+/// A round over the partitions begins with every tick. On an idle node it begins once a second, and the ticks between
+/// visit only the partitions in which a key expires.
 import A2Base
 import A2Commands
 import A2Execution
@@ -20,12 +21,15 @@ struct Upkeep {
     private var isSpilling = false
     private var activity: UInt64 = 0
     private var idleTickCount = 0
-    /// From the last round: when a partition has work that cannot wait for the next second.
-    private var urgentUnixMilliseconds = Int64.min
+    private var dataBytes = 0
+    /// By partition, from its last visit: when it has work that cannot wait for the next second.
+    private var urgentUnixMilliseconds = [Int64](repeating: .min, count: Slots.partitionCount)
+    /// The round leaves out the partitions whose urgent work is later than this.
+    private var roundUnixMilliseconds = Int64.max
 
     private static var tickMilliseconds: Int64 { 100 }
     /// Time for the work that follows a load, such as settling and compaction, to get under way.
-    private static var idleTicksMin: Int { 30 }
+    private static var idleTicksMin: Int { 10 }
     private static var idleTicksPerRound: Int { 10 }
     /// Upkeep may take this much of a tick, and this much at a stretch.
     private static var tickBudgetMicroseconds: Int64 { 25_000 }
@@ -41,9 +45,10 @@ struct Upkeep {
 
     private var isIdle: Bool { idleTickCount >= Self.idleTicksMin }
 
-    /// `activity` changes with each request, each frame, and the size of the data.
-    mutating func beginTick(at nowMilliseconds: Int64, unixMilliseconds: Int64, activity: UInt64) {
-        idleTickCount = exchange(&self.activity, with: activity) == activity ? idleTickCount + 1 : 0
+    /// `activity` changes with each request and each frame. Data that grows counts too, because states have neither.
+    mutating func beginTick(at nowMilliseconds: Int64, unixMilliseconds: Int64, activity: UInt64, dataBytes: Int) {
+        let hasGrown = exchange(&self.dataBytes, with: dataBytes) < dataBytes
+        idleTickCount = exchange(&self.activity, with: activity) == activity && !hasGrown ? idleTickCount + 1 : 0
         nextTickMilliseconds = nowMilliseconds + Self.tickMilliseconds
         spentMicroseconds = 0
         isBehind = true
@@ -51,11 +56,16 @@ struct Upkeep {
         isSpilling = true
         // Resume a round that ran out of time, or the last partitions would never be swept.
         if nextPartition < Slots.partitionCount { return }
-        if isIdle, !idleTickCount.isMultiple(of: Self.idleTicksPerRound), unixMilliseconds < urgentUnixMilliseconds {
-            return
+        let visitsAll = !isIdle || idleTickCount.isMultiple(of: Self.idleTicksPerRound)
+        roundUnixMilliseconds = visitsAll ? .max : unixMilliseconds
+        advance(to: loopIndex)
+    }
+
+    private mutating func advance(to partition: Int) {
+        nextPartition = partition
+        while nextPartition < Slots.partitionCount, urgentUnixMilliseconds[nextPartition] > roundUnixMilliseconds {
+            nextPartition += loopCount
         }
-        nextPartition = loopIndex
-        urgentUnixMilliseconds = .max
     }
 
     mutating func runSlice(_ executor: inout Executor<PartitionLocks>, mayEvict: Bool) {
@@ -68,9 +78,9 @@ struct Upkeep {
             isSpilling = isSpilling && executor.spillExcess()
             isEvicting = isEvicting && mayEvict && executor.evictExcess()
             if nextPartition < Slots.partitionCount, !executor.maintain(nextPartition, bucketsMax: 128) {
-                let urgent = isIdle ? executor.urgentMaintenanceMilliseconds(nextPartition) : .min
-                urgentUnixMilliseconds = min(urgentUnixMilliseconds, urgent)
-                nextPartition += loopCount
+                urgentUnixMilliseconds[nextPartition] =
+                    isIdle ? executor.urgentMaintenanceMilliseconds(nextPartition) : .min
+                advance(to: nextPartition + loopCount)
             }
             elapsed = (SystemClock.monotonicNanoseconds - startNanoseconds) / 1000
         }
