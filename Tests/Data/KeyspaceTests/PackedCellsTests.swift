@@ -92,6 +92,17 @@ private struct Fuzzer: ~Copyable {
         return bytes
     }
 
+    /// The root, or an edit of one of a few nodes. Long names share a part of their rest too.
+    mutating func documentName() -> [UInt8] {
+        if random.below(20) == 0 { return ValueType.rootCellName.array }
+        var rest = ByteBuffer()
+        ListName.write(to: &rest, left: nil, right: nil, clock, number: number)
+        let node = [UInt8](repeating: choose([0, 36, 37, 255]), count: NamePrefixes.bytesMin)
+        if isOrderly { return node + rest.array }
+        return node + repeatElement(3, count: choose([0, 1, 63, 64, 100]))
+            + (random.below(2) == 0 ? rest.array : bytes())
+    }
+
     mutating func streamCell() -> ModelCell {
         let id =
             isOrderly
@@ -118,6 +129,7 @@ private struct Fuzzer: ~Copyable {
         switch type {
         case .stream: cell = streamCell()
         case .list: cell = ModelCell(name: listName(), text: bytes())
+        case .json: cell = ModelCell(name: documentName(), text: bytes())
         default:
             cell = ModelCell(name: random.below(2) == 0 ? digits() : bytes())
             if type != .set { cell.text = random.below(2) == 0 ? digits() : bytes() }
@@ -236,6 +248,8 @@ private struct Fuzzer: ~Copyable {
         }
         try #require(backwards.reversed() == Array(model[...start]))
         guard type != .sortedSet else { return }
+        let hasRoot = cells.sequence.hasRoot
+        try #require(type != .json || hasRoot == model.contains { $0.name == ValueType.rootCellName.array })
         if type == .list {
             var texts: [[UInt8]] = []
             cells.sequence.visitTexts(start..<model.count, reversed: false) {
@@ -288,7 +302,7 @@ private struct Fuzzer: ~Copyable {
 @Suite struct PackedCellsTests {
     @Test(
         "Blocks give back the names, stamps and values that they got",
-        arguments: [ValueType.set, .hash, .sortedSet, .list, .stream])
+        arguments: [ValueType.set, .hash, .sortedSet, .list, .stream, .json])
     func fuzz(type: ValueType) {
         for seed in Search.seeds(count: 4) {
             var fuzzer = Fuzzer(type, seed % 4 == 3 ? .standard : .tiny, seed: seed)

@@ -12,7 +12,7 @@ public enum CollectionAccess {
 }
 
 /// An element returned by a scan. Valid until the next write to the partition, except for the parts that a block does not
-/// hold as bytes: the name of a list element or of an integer in a set, and a stream entry. These last until the closure
+/// hold as bytes: the name of a list element, an edit or an integer in a set, and a stream entry. These last until the closure
 /// returns, or until the next call of `CollectionHandle.element(at:)` or `CollectionHandle.randomElement`.
 public struct CollectionElement {
     public let name: ByteView
@@ -203,7 +203,7 @@ public struct CollectionHandle {
 
     /// Visits some elements, beginning at position 0. Returns the next position, or nil after the last.
     ///
-    /// In a hash, set or sorted set a position is a hash, and stays valid across writes. In a list or stream it does not.
+    /// In a hash, set or sorted set a position is a hash, and stays valid across writes. In other types it does not.
     public func visit(from position: UInt64, _ body: (CollectionElement) -> Void) -> UInt64? {
         guard collection.pointee.storage.packed.layout == .sequence else {
             return collection.pointee.storage.visitByHash(
@@ -211,6 +211,7 @@ public struct CollectionHandle {
                 loose: { if !$0.entry.isGone, !collection.pointee.storage.isMarks($0) { body(shown($0)) } },
                 packed: { body(CollectionElement($0)) })
         }
+        let count = collection.cellCount
         let start = min(Int(clamping: position), count)
         let end = min(start + collection.pointee.storage.packed.packing.blockCellsMax, count)
         visit(start..<end) {

@@ -203,7 +203,10 @@ extension UnsafeMutablePointer<Collection> {
         pointee.isRefilled = false
         if isOwnFrame { pointee.isWrittenHere = true }
         pointee.elementsNamed = 0
-        if pointee.type.hasRootCell { partition.collections.strayEdits.noteFrame(in: self, isOwn: isOwnFrame) }
+        if pointee.type.hasRootCell {
+            partition.collections.strayEdits.noteFrame(in: self, isOwn: isOwnFrame)
+            pointee.order?.pointee.directories.forgetCounts(&partition.ownedBytes)
+        }
         if pointee.storage.count == 0 { forget(&partition) } else { update(isWritten: !stamp.isZero, &partition) }
     }
 

@@ -1,7 +1,7 @@
 /// Collections that consist of a root cell and edits to it: JSON documents. The module JSON knows what the cells mean.
 ///
-/// Only the root cell is ever packed, so a document without edits is a `ClosedCollection`, and the edits are in the order of
-/// the loose cells. Without its root cell a document does not exist, whatever edits are left or have arrived early.
+/// The cells are packed in the order of their names, as those of a list are. Only a document without edits becomes a
+/// `ClosedCollection`. Without its root cell a document does not exist, whatever edits are left or have arrived early.
 import A2Base
 import A2CRDT
 
@@ -12,11 +12,11 @@ extension UnsafeMutablePointer<Collection> {
 
     /// Whether readers see the root cell.
     var showsRoot: Bool {
-        @inline(never) get { pointee.storage.packed.count > 0 || looseRoot?.isGone == false }
+        @inline(never) get { pointee.storage.packed.sequence.hasRoot || looseRoot?.isGone == false }
     }
 
     /// Whether there is a root cell, expired or not.
-    var holdsRoot: Bool { pointee.storage.packed.count > 0 || looseRoot?.hasAnythingToRemove == true }
+    var holdsRoot: Bool { pointee.storage.packed.sequence.hasRoot || looseRoot?.hasAnythingToRemove == true }
 
     var hasEdits: Bool { cellCount > (showsRoot ? 1 : 0) }
 }
@@ -26,7 +26,8 @@ extension Entry {
     var lacksRoot: Bool { valueType.hasRootCell && !isClosed && !collection.holdsRoot }
 }
 
-/// The loose cells of a document in the order of their names. The root cell may be among them. Valid until the next write.
+/// The cells of a document, numbered: first the loose ones and then the packed ones, each in the order of their names. A
+/// position in the order of all cells would cost a search of one form for each cell of the other. Valid until the next write.
 public struct OrderedCells {
     private let key: KeyHandle
     private let ranks: ElementRanks
@@ -38,13 +39,29 @@ public struct OrderedCells {
         ranks = collection.ranks
     }
 
-    public var count: Int { ranks.looseCount }
+    public var count: Int { ranks.count }
 
-    public func count(before name: ByteView) -> Int { ranks.looseCountBefore(name) }
+    /// The number of the first cell of each form that does not sort before the name.
+    public func numbers(from name: ByteView) -> (loose: Int, packed: Int) {
+        let packedCount = ranks.packedCount == 0 ? 0 : collection.pointee.storage.packed.sequence.countBefore(name)
+        return (ranks.looseCountBefore(name), ranks.looseCount + packedCount)
+    }
 
-    public subscript(place: Int) -> CollectionElement {
-        let entry = ranks.loose(place).entry
-        return CollectionElement(entry, key.value(of: entry))
+    public var looseCount: Int { ranks.looseCount }
+
+    /// The name lasts only for the call.
+    public func withCell<Result>(_ number: Int, _ body: (CollectionElement) -> Result) -> Result {
+        guard number >= ranks.looseCount else {
+            let entry = ranks.loose(number).entry
+            return body(CollectionElement(entry, key.value(of: entry)))
+        }
+        return PackedCell.withScratch { scratch in
+            body(CollectionElement(packedCell(number, scratch)))
+        }
+    }
+
+    private func packedCell(_ number: Int, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell {
+        collection.pointee.storage.packed.sequence.cell(at: number - ranks.looseCount, scratch)
     }
 
     public var hashSeed: UInt64 { key.partition.pointee.hashSeed }
@@ -57,12 +74,27 @@ public struct OrderedCells {
         return order.pointee.directories.words(
             cell: hash, at: offset, &key.partition.pointee.ownedBytes, derive: derive)
     }
+
+    /// What `derive` gives for the node with this name. It is kept until any cell of the document changes.
+    public func count(ofNode name: [UInt8], derive: () -> Int) -> Int {
+        guard let order = collection.pointee.order, !collection.pointee.isTouched,
+            collection.pointee.flaggedHorizon == 0
+        else { return derive() }
+        if let known = order.pointee.directories.counts[name] { return known }
+        let count = derive()
+        order.pointee.directories.keep(count, ofNode: name, &key.partition.pointee.ownedBytes)
+        return count
+    }
 }
 
 /// The directories of the large containers in a document's cells, by the hash of the cell's name and their offset.
 struct CellDirectories {
     private var words: [UInt64: [Int: [UInt32]]] = [:]
+    /// The sizes of large objects that have many edits, by the names of their nodes.
+    fileprivate private(set) var counts: [[UInt8]: Int] = [:]
     private(set) var footprintBytes = 0
+
+    private static var bytesPerCount: Int { 96 }
 
     private static func bytes(of words: [UInt32]) -> Int { 4 * words.count + 128 }
 
@@ -75,6 +107,19 @@ struct CellDirectories {
         footprintBytes += Self.bytes(of: derived)
         ownedBytes += Self.bytes(of: derived)
         return derived
+    }
+
+    fileprivate mutating func keep(_ count: Int, ofNode name: [UInt8], _ ownedBytes: inout Int) {
+        counts[name] = count
+        footprintBytes += Self.bytesPerCount
+        ownedBytes += Self.bytesPerCount
+    }
+
+    @inline(never)
+    mutating func forgetCounts(_ ownedBytes: inout Int) {
+        let bytes = exchange(&counts, with: [:]).count * Self.bytesPerCount
+        footprintBytes -= bytes
+        ownedBytes -= bytes
     }
 
     @inline(never)

@@ -54,7 +54,7 @@ extension Partition {
         collections.strayEdits.earliestMilliseconds <= settledMilliseconds(context)
     }
 
-    /// Drafts the removal of stray edits. `find` returns their positions in the document's `OrderedCells`.
+    /// Drafts the removal of stray edits. `find` returns their numbers in the document's `OrderedCells`.
     public mutating func removeStrayEdits(_ context: inout ExecutionContext, find: (CollectionHandle) -> [Int]) {
         let settled = settledMilliseconds(context)
         for key in collections.strayEdits.takeDue(at: settled) {
@@ -75,8 +75,8 @@ extension CollectionHandle {
             !isContested || !collection.holdsRoot
         else { return false }
         let cells = OrderedCells(self)
-        let stray = find(self).map { cells[$0] }
-        let names = stray.filter { key.isSettled(stamp(of: $0)) }.map(\.name.array)
+        let stray = find(self)
+        let names = stray.compactMap { cells.withCell($0) { key.isSettled(stamp(of: $0)) ? $0.name.array : nil } }
         if !names.isEmpty {
             key.openDraft()
             key.partition.pointee.touch(collection)

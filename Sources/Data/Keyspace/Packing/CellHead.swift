@@ -1,4 +1,4 @@
-/// The head of a cell of a list or stream: its name and stamp as numbers, and the length of its body.
+/// The head of a cell of a list, stream or document: its name and stamp as numbers, and the length of its body.
 ///
 /// A block stores only the *link* between neighbours, which is the difference of their heads and can be read from either side.
 ///
@@ -17,7 +17,7 @@ struct CellHead {
     var drift: UInt64 = 0
     /// A list element's number in its frame, or the sequence part of a stream id. For an irregular name, its length.
     var minor: UInt64 = 0
-    /// A stream entry's number in its lane.
+    /// A stream entry's number in its lane. In a document, the number of the name's beginning in `NamePrefixes`.
     var serial: UInt64 = 0
     /// The low half is `prefix`; the high half numbers a stream entry's field template, from 1.
     var shape: UInt32 = 0
@@ -183,16 +183,20 @@ struct CellHead {
     /// Negative if this cell sorts before the name, and zero if it has that name.
     @inline(__always)
     func compare(body: UnsafeMutablePointer<UInt8>, to other: SequenceName) -> Int {
-        if prefix == 0 || other.prefix == 0 { return compareSpelled(body, other.bytes) }
+        if prefix == 0 || other.prefix == 0 { return compareSpelled(body, other.bytes, other.shared) }
         if prefix != other.prefix { return prefix < other.prefix ? -1 : 1 }
         if major != other.major { return major < other.major ? -1 : 1 }
         return minor < other.minor ? -1 : minor == other.minor ? 0 : 1
     }
 
     @inline(never)
-    private func compareSpelled(_ body: UnsafeMutablePointer<UInt8>, _ other: ByteView) -> Int {
-        PackedCell.withScratch { scratch in
-            let own = name(body: body, scratch)
+    private func compareSpelled(_ body: UnsafeMutablePointer<UInt8>, _ name: ByteView, _ shared: NamePrefixes) -> Int {
+        let start = shared[serial]
+        let otherStart = name.slice(0, min(start.count, name.count))
+        if start != otherStart { return start < otherStart ? -1 : 1 }
+        let other = name.dropFirst(start.count)
+        return PackedCell.withScratch { scratch in
+            let own = self.name(body: body, scratch)
             return own < other ? -1 : own == other ? 0 : 1
         }
     }
@@ -205,6 +209,8 @@ struct SequenceName {
     private(set) var prefix: UInt32 = 0
     private(set) var major: UInt64 = 0
     private(set) var minor: UInt64 = 0
+    /// Those of the cells with which it is compared.
+    private(set) var shared = NamePrefixes()
 
     static var leftPrefix: UInt32 { 0x100 }
     static var bytesMax: Int { 24 }
@@ -223,6 +229,12 @@ struct SequenceName {
             major = step.stamp
             minor = step.number
         }
+    }
+
+    /// A whole name in a document.
+    init(_ bytes: ByteView, among shared: NamePrefixes) {
+        self.bytes = bytes
+        self.shared = shared
     }
 
     /// The head of a cell with this name, without the fields that describe its body.

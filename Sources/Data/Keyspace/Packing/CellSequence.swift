@@ -1,4 +1,4 @@
-/// The packed cells of a list, or the packed entries of a stream, in the order of their names.
+/// The packed cells of a list or a document, or the packed entries of a stream, in the order of their names.
 ///
 /// The cells need no table slot and no tree item. A search by name tries both ends first, where pushes and pops happen.
 import A2Base
@@ -8,22 +8,32 @@ import A2CRDT
 struct CellSequence {
     private var blocks = BlockDirectory()
     private var templates = FieldTemplates()
+    private var prefixes = NamePrefixes()
     let memory: BlockMemory
     private let isStream: Bool
+    private let isDocument: Bool
     private let packing: Packing
 
-    init(isStream: Bool, _ packing: Packing, memory: BlockMemory) {
+    init(_ type: ValueType, _ packing: Packing, memory: BlockMemory) {
         self.memory = memory
-        self.isStream = isStream
+        isStream = type == .stream
+        isDocument = type.hasRootCell
         self.packing = packing
     }
 
     @inline(__always) var count: Int { blocks.cellCount }
-    @inline(__always) var footprintBytes: Int { blocks.footprintBytes &+ templates.footprintBytes }
 
-    /// For a list that has exactly one.
     @inline(__always)
-    var onlyBlock: SequenceBlock? { !isStream && blocks.high - blocks.low == 1 ? blocks[blocks.low] : nil }
+    var footprintBytes: Int { blocks.footprintBytes &+ templates.footprintBytes &+ prefixes.footprintBytes }
+
+    /// For a document. Every other packed cell has a prefix.
+    var hasRoot: Bool { count > prefixes.cellCount }
+
+    /// For a list that has exactly one, and a document without packed edits.
+    @inline(__always)
+    var onlyBlock: SequenceBlock? {
+        !isStream && prefixes.isEmpty && blocks.high - blocks.low == 1 ? blocks[blocks.low] : nil
+    }
 
     /// The sequence must be empty.
     mutating func adopt(_ block: SequenceBlock) { blocks.insert(block, at: 0) }
@@ -31,8 +41,9 @@ struct CellSequence {
     /// Returns whether nothing is left.
     mutating func free(blocksMax: Int) -> Bool {
         for _ in 0..<min(blocksMax, blocks.high - blocks.low) { blocks.remove(at: blocks.high - 1).free(in: memory) }
-        if blocks.isEmpty { templates.removeAll() }
-        return blocks.isEmpty
+        guard blocks.isEmpty else { return false }
+        templates.removeAll()
+        return prefixes.isEmpty || prefixes.free(countMax: blocksMax)
     }
 
     /// See `PackedCells.moveBlock`.
@@ -56,7 +67,7 @@ struct CellSequence {
 
     func locate(_ bytes: ByteView) -> Spot {
         countVisit()
-        let name = SequenceName(bytes, isOfStream: isStream)
+        let name = isDocument ? SequenceName(bytes, among: prefixes) : SequenceName(bytes, isOfStream: isStream)
         var low = blocks.low
         var high = blocks.high - 1
         let order = blocks.isEmpty ? -1 : blocks[high].last.compare(to: name)
@@ -95,7 +106,10 @@ struct CellSequence {
     @inline(__always)
     private func cell(_ cursor: SequenceBlock.Cursor, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell {
         let head = cursor.head
-        var cell = PackedCell(name: head.name(body: cursor.body, scratch), stamp: Stamp(rawValue: head.stamp))
+        let name =
+            prefixes.isEmpty
+            ? head.name(body: cursor.body, scratch) : prefixes.name(of: head, body: cursor.body, scratch)
+        var cell = PackedCell(name: name, stamp: Stamp(rawValue: head.stamp))
         cell.text = cursor.text
         if head.shape > 0xFFFF {
             cell.text = templates.value(of: head, body: cell.text, scratch + SequenceName.bytesMax)
@@ -166,6 +180,7 @@ struct CellSequence {
     /// Adds or replaces the cell. Returns false, and changes nothing, if a block cannot hold it.
     mutating func put(_ cell: PackedCell, at spot: Spot) -> Bool {
         guard cell.kind == .text, !isStream || spot.name.prefix != 0 else { return false }
+        if isDocument { return put(inDocument: cell, at: spot) }
         var head = spot.name.head(stamp: cell.stamp)
         PackedCell.withScratch { scratch in
             var body = cell.text
@@ -182,6 +197,35 @@ struct CellSequence {
                 body = ByteView(start: scratch, count: cell.name.count + body.count)
             }
             head.bodyBytes = UInt32(truncatingIfNeeded: body.count)
+            while !insert(head, body, spot.slot, before: spot.cursor) { spot = locate(cell.name) }
+        }
+        return true
+    }
+
+    /// A document's root may be larger than other cells, and has no prefix.
+    @inline(never)
+    private mutating func put(inDocument cell: PackedCell, at former: Spot) -> Bool {
+        let prefix = cell.name.slice(0, NamePrefixes.length(in: cell.name))
+        guard prefix.isEmpty ? cell.name == ValueType.rootCellName : cell.byteCount <= packing.cellBytesMax else {
+            return false
+        }
+        remove(at: former)
+        var spot = former.stamp == nil ? former : locate(cell.name)
+        var previous = spot.slot > blocks.low ? blocks[spot.slot - 1].last : nil
+        if let next = spot.cursor, next.index > 0 {
+            previous = next
+            previous?.move(backwards: true)
+        }
+        let rest = cell.name.dropFirst(prefix.count)
+        var head = SequenceName(rest, isOfStream: false).head(stamp: cell.stamp)
+        head.serial = prefixes.retain(prefix, neighbours: (previous?.head.serial ?? 0, spot.cursor?.head.serial ?? 0))
+        let nameBytes = head.prefix == 0 ? rest.count : 0
+        head.bodyBytes = UInt32(nameBytes + cell.text.count)
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: Int(head.bodyBytes) + 1) { buffer in
+            guard let start = buffer.baseAddress else { preconditionFailure("no scratch memory") }
+            a2_memory_copy(start, rest.start, nameBytes)
+            a2_memory_copy(start + nameBytes, cell.text.start, cell.text.count)
+            let body = ByteView(start: start, count: Int(head.bodyBytes))
             while !insert(head, body, spot.slot, before: spot.cursor) { spot = locate(cell.name) }
         }
         return true
@@ -214,11 +258,14 @@ struct CellSequence {
     @inline(__always)
     mutating func pop(_ end: ListEnd) { remove(cursor(at: end), in: end == .left ? blocks.low : blocks.high - 1) }
 
+    /// Readers of a document search for many names, and each search walks a part of a block.
+    @inline(__always) private var blockCellsMax: Int { packing.blockCellsMax &>> (isDocument ? 1 : 0) }
+
     /// The lanes of a stream share no block, so that an entry is always added at the end of one.
     @inline(__always)
     private func hasRoom(_ slot: Int, _ head: CellHead) -> Bool {
         let block = blocks[slot]
-        return block.count < packing.blockCellsMax
+        return block.count < blockCellsMax
             && block.content.count &+ Int(head.bodyBytes) <= packing.blockBytesMax
             && (!isStream || block.first.head.prefix == head.prefix)
     }
@@ -270,13 +317,14 @@ struct CellSequence {
     }
 
     private mutating func remove(_ cursor: SequenceBlock.Cursor, in slot: Int) {
+        if !prefixes.isEmpty { prefixes.release(cursor.head.serial) }
         guard blocks[slot].count > 1 else {
             blocks.remove(at: slot).free(in: memory)
             if blocks.isEmpty { templates.removeAll() }
             return
         }
         blocks.change(slot) { $0.remove(cursor, in: memory) }
-        guard blocks[slot].count * 2 < packing.blockCellsMax else { return }
+        guard blocks[slot].count * 2 < blockCellsMax else { return }
         if !joinIfSparse(slot) { _ = joinIfSparse(slot - 1) }
     }
 
@@ -286,7 +334,7 @@ struct CellSequence {
         guard slot >= blocks.low, slot + 1 < blocks.high else { return false }
         let block = blocks[slot]
         let next = blocks[slot + 1]
-        guard (block.count + next.count) * 4 <= packing.blockCellsMax * 3,
+        guard (block.count + next.count) * 4 <= blockCellsMax * 3,
             (block.content.count + next.content.count) * 4 <= packing.blockBytesMax * 3,
             !isStream || block.first.head.prefix == next.first.head.prefix
         else { return false }
@@ -303,6 +351,7 @@ struct CellSequence {
             former.visitCursors(0..<former.count, reversed: false) { cursor in
                 if isRemoved(Stamp(rawValue: cursor.head.stamp)) {
                     removed(cell(cursor, scratch))
+                    prefixes.release(cursor.head.serial)
                 } else {
                     let body = ByteView(start: cursor.body, count: Int(cursor.head.bodyBytes))
                     _ = insert(cursor.head, body, blocks.high, before: nil)
@@ -311,6 +360,7 @@ struct CellSequence {
             }
         }
         former.templates = FieldTemplates()
+        former.prefixes = NamePrefixes()
         _ = former.free(blocksMax: .max)
     }
 

@@ -1,4 +1,4 @@
-/// The visible cells of a list, stream or sorted set by position.
+/// The visible cells of a list, stream, document or sorted set by position.
 ///
 /// The loose cells are in the collection's `OrderedTree` and the packed ones in its blocks, each in order, so positions come
 /// from merging the two. Usually one of them is empty.

@@ -131,8 +131,6 @@ struct NamedCells {
         guard cell.name.count <= NamedBlock.nameBytesMax, type != .set || cell.kind == .text && cell.text.isEmpty else {
             return false
         }
-        // The edits of a document are found through the order of its loose cells.
-        guard type.exists(through: cell.name) else { return false }
         if spot.offset == nil, isSmall, !fitsSmall((small?.count ?? 0) + 1) {
             if type == .sortedSet { return false }
             becomeLarge()
@@ -455,7 +453,6 @@ extension NamedBlock {
     }
 
     fileprivate mutating func put(_ cell: PackedCell, over former: Int?, byScore: Bool, in memory: BlockMemory) {
-        if cell.exceedsScratch { return putLarge(cell, over: former, in: memory) }
         PackedCell.withScratch { out in
             let new = ByteView(start: out, count: cells.encode(cell, to: out))
             if let former {
@@ -470,16 +467,6 @@ extension NamedBlock {
                 offset = search { $0.precedes(rank: rank, name: cell.name) }.offset
             }
             replace(offset, offset, with: new, cellsAdded: 1, in: memory)
-        }
-    }
-
-    @inline(never)
-    private mutating func putLarge(_ cell: PackedCell, over former: Int?, in memory: BlockMemory) {
-        cell.withLargeScratch { out in
-            replace(
-                former ?? length, former.map { cells.end(ofCellAt: $0) } ?? length,
-                with: ByteView(start: out, count: cells.encode(cell, to: out)), cellsAdded: former == nil ? 1 : 0,
-                in: memory)
         }
     }
 }

@@ -98,12 +98,14 @@ struct PackedCell {
         return entry
     }
 
+    @inline(__always) var byteCount: Int { name.count &+ text.count }
+
     /// Only the root cell of a document can.
     @inline(__always)
-    var exceedsScratch: Bool { name.count &+ text.count > Packing.standard.cellBytesMax }
+    private var exceedsScratch: Bool { byteCount > Packing.standard.cellBytesMax }
 
     @inline(never)
-    func withLargeScratch(_ body: (UnsafeMutablePointer<UInt8>) -> Void) {
+    private func withLargeScratch(_ body: (UnsafeMutablePointer<UInt8>) -> Void) {
         let scratch = UnsafeMutablePointer<UInt8>.allocate(capacity: text.count + Self.scratchBytes)
         body(scratch)
         scratch.deallocate()

@@ -24,10 +24,10 @@ struct PackedCells: ~Copyable {
         self.packing = packing
         cellBytesMax = UInt16(type.hasRootCell ? packing.rootBytesMax : packing.cellBytesMax)
         named = NamedCells(type, packing, hashSeed: hashSeed, memory: memory)
-        sequence = CellSequence(isStream: type == .stream, packing, memory: memory)
+        sequence = CellSequence(type, packing, memory: memory)
         switch packing == .off ? .string : type {
-        case .hash, .set, .sortedSet, .json: layout = .named
-        case .list, .stream: layout = .sequence
+        case .hash, .set, .sortedSet: layout = .named
+        case .list, .stream, .json: layout = .sequence
         case .string, .quota: layout = .none
         }
     }

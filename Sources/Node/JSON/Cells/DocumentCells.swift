@@ -118,10 +118,10 @@ struct ValueCell {
     }
 }
 
-/// A document's cells in the order of their names. The root cell may be among them, but is in no node's range.
+/// A document's cells, by their *places*: see `OrderedCells`. The root cell is among them, but is in no node's range.
 enum DocumentCells {
     case stored(OrderedCells)
-    /// From a snapshot.
+    /// From a snapshot, in the order of their names.
     case listed([(name: ByteView, value: ByteView)])
 
     var count: Int {
@@ -131,69 +131,127 @@ enum DocumentCells {
         }
     }
 
-    private func count(before name: ByteView) -> Int {
+    private var looseCount: Int { if case .stored(let cells) = self { cells.looseCount } else { count } }
+
+    private func places(from name: ByteView) -> (loose: Int, packed: Int) {
         switch self {
-        case .stored(let cells): cells.count(before: name)
-        case .listed(let cells): cells.indices.firstSorted { cells[$0].name >= name }
+        case .stored(let cells): cells.numbers(from: name)
+        case .listed(let cells): (cells.indices.firstSorted { cells[$0].name >= name }, cells.count)
         }
     }
 
-    func name(at place: Int) -> ByteView {
+    /// The name lasts only for the call, and the value until the next write.
+    func withCell<Result>(at place: Int, _ body: (_ name: ByteView, _ value: StringValue) -> Result) -> Result {
         switch self {
-        case .stored(let cells): cells[place].name
-        case .listed(let cells): cells[place].name
+        case .stored(let cells): cells.withCell(place) { body($0.name, $0.value) }
+        case .listed(let cells): body(cells[place].name, .bytes(cells[place].value))
         }
     }
+
+    func name(at place: Int) -> [UInt8] { withCell(at: place) { name, _ in name.array } }
+
+    func isRoot(_ place: Int) -> Bool { withCell(at: place) { name, _ in name == ValueType.rootCellName } }
 
     /// For a cell in the range of one kind.
-    func rest(at place: Int) -> ByteView { name(at: place).dropFirst(NodeName.prefixBytes) }
-
-    private func value(at place: Int) -> StringValue {
-        switch self {
-        case .stored(let cells): cells[place].value
-        case .listed(let cells): .bytes(cells[place].value)
-        }
+    func withRest<Result>(at place: Int, _ body: (ByteView) -> Result) -> Result {
+        withCell(at: place) { name, _ in body(name.dropFirst(NodeName.prefixBytes)) }
     }
 
-    func content(at place: Int) -> ByteView {
-        switch value(at: place) {
-        case .bytes(let bytes): bytes
-        case .shared(let block): block.view
-        case .integer, .missing, .wrongType: .empty
-        }
-    }
+    func content(at place: Int) -> ByteView { withCell(at: place) { $1.content } }
 
     func amount(at place: Int) -> Amount {
-        if case .integer(let integer) = value(at: place) { return Amount(integer) }
-        return Amount(rounding: content(at: place)) ?? .zero
+        withCell(at: place) { _, value in
+            if case .integer(let integer) = value { return Amount(integer) }
+            return Amount(rounding: value.content) ?? .zero
+        }
     }
 
     /// The edits of the nodes from `node` up to the offset `end` of the same value.
-    func places(from node: NodeName, upTo end: Int) -> Range<Int> {
+    func places(from node: NodeName, upTo end: Int) -> CellPlaces {
         let limit = NodeName(valueID: node.valueID, offset: end)
-        return node.withName(kind: 0, count(before:))..<limit.withName(kind: 0, count(before:))
+        return CellPlaces(node.withName(kind: 0, places(from:)), upTo: limit.withName(kind: 0, places(from:)))
     }
 
-    func places(of kind: EditKind, in node: NodeName) -> Range<Int> {
-        node.withName(kind: kind.rawValue, count(before:))..<node.withName(kind: kind.rawValue + 1, count(before:))
+    /// With a limit, only the edits whose rest sorts before it.
+    func places(of kind: EditKind, in node: NodeName, before limit: ByteView? = nil) -> CellPlaces {
+        let end = node.withName(kind: kind.rawValue + (limit == nil ? 1 : 0), rest: limit ?? .empty, places(from:))
+        return CellPlaces(node.withName(kind: kind.rawValue, places(from:)), upTo: end)
     }
 
     /// The edits of a node without those of its children.
-    func ownPlaces(of node: NodeName) -> Range<Int> { places(from: node, upTo: node.offset + 1) }
+    func ownPlaces(of node: NodeName) -> CellPlaces { places(from: node, upTo: node.offset + 1) }
 
     func place(of kind: EditKind, _ rest: ByteView, in node: NodeName) -> Int? {
         node.withName(kind: kind.rawValue, rest: rest) { wanted in
-            let place = count(before: wanted)
-            return place < count && name(at: place) == wanted ? place : nil
+            let (loose, packed) = places(from: wanted)
+            if loose < looseCount, withCell(at: loose, { name, _ in name == wanted }) { return loose }
+            return packed < count && withCell(at: packed) { name, _ in name == wanted } ? packed : nil
         }
+    }
+
+    /// The place that has this index when `places` are in the order of their names.
+    func place(at index: Int, among places: CellPlaces) -> Int {
+        let loose = places.loose
+        let packed = places.packed
+        if loose.isEmpty || packed.isEmpty { return (loose.isEmpty ? packed : loose).lowerBound + index }
+        let looseCount = (max(index - packed.count, 0)..<min(index, loose.count)).firstSorted {
+            precedes(packed.lowerBound + index - $0 - 1, loose.lowerBound + $0)
+        }
+        var rest = CellPlaces(loose: loose.dropFirst(looseCount), packed: packed.dropFirst(index - looseCount))
+        guard let place = removeFirst(of: &rest) else { preconditionFailure("edit \(index) of \(places.count)") }
+        return place
+    }
+
+    /// Takes the places in the order of their names.
+    func removeFirst(of places: inout CellPlaces) -> Int? {
+        guard let loose = places.loose.first, let packed = places.packed.first else {
+            return places.loose.popFirst() ?? places.packed.popFirst()
+        }
+        return precedes(loose, packed) ? places.loose.popFirst() : places.packed.popFirst()
+    }
+
+    private func precedes(_ left: Int, _ right: Int) -> Bool {
+        withCell(at: left) { own, _ in withCell(at: right) { other, _ in own < other } }
     }
 
     /// The id of the value in a cell; nil for an edit that holds none.
     func valueID(at place: Int) -> UInt128? {
-        let name = name(at: place)
-        guard name.count >= NodeName.prefixBytes, let kind = EditKind(rawValue: name[NodeName.prefixBytes - 1]),
-            kind == .member || kind == .element || kind == .replacement
-        else { return nil }
-        return ValueCell.valueID(cellName: name, salt: ValueCell(content(at: place)).salt)
+        withCell(at: place) { name, value in
+            guard name.count >= NodeName.prefixBytes, let kind = EditKind(rawValue: name[NodeName.prefixBytes - 1]),
+                kind == .member || kind == .element || kind == .replacement
+            else { return nil }
+            return ValueCell.valueID(cellName: name, salt: ValueCell(value.content).salt)
+        }
+    }
+}
+
+/// The places of the cells in a range of names. `DocumentCells` puts the two forms in order where that matters.
+struct CellPlaces: Sequence, IteratorProtocol {
+    fileprivate var loose = 0..<0
+    fileprivate var packed = 0..<0
+
+    static var none: CellPlaces { CellPlaces() }
+
+    var count: Int { loose.count + packed.count }
+    var isEmpty: Bool { loose.isEmpty && packed.isEmpty }
+
+    func contains(_ place: Int) -> Bool { loose.contains(place) || packed.contains(place) }
+
+    mutating func next() -> Int? { loose.popFirst() ?? packed.popFirst() }
+}
+
+extension CellPlaces {
+    fileprivate init(_ start: (loose: Int, packed: Int), upTo end: (loose: Int, packed: Int)) {
+        self.init(loose: start.loose..<end.loose, packed: start.packed..<end.packed)
+    }
+}
+
+extension StringValue {
+    var content: ByteView {
+        switch self {
+        case .bytes(let bytes): bytes
+        case .shared(let block): block.view
+        case .integer, .missing, .wrongType: .empty
+        }
     }
 }

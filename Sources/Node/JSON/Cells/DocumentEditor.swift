@@ -69,17 +69,17 @@ public struct DocumentEditor {
     // MARK: removing
 
     /// Removes these cells, and the edits of the values in them.
-    private mutating func removeCells(_ places: Range<Int>) {
+    private mutating func removeCells(_ places: CellPlaces) {
         var pending = [places]
         while let places = pending.popLast() {
             for place in places {
-                changes.append(.removal(name: root.cells.name(at: place).array))
+                changes.append(.removal(name: root.cells.name(at: place)))
                 if let id = root.cells.valueID(at: place) { pending.append(edits(ofValue: id)) }
             }
         }
     }
 
-    private func edits(ofValue id: UInt128) -> Range<Int> {
+    private func edits(ofValue id: UInt128) -> CellPlaces {
         root.cells.places(from: NodeName(valueID: id), upTo: NodeName.offsetMax)
     }
 
@@ -93,11 +93,11 @@ public struct DocumentEditor {
     public mutating func remove(_ node: DocumentNode) throws(CommandError) {
         guard let parent = node.parent else { return }
         drop(node)
-        if let cell = node.place.cell { changes.append(.removal(name: node.cells.name(at: cell).array)) }
+        if let cell = node.place.cell { changes.append(.removal(name: node.cells.name(at: cell))) }
         if let index = node.place.packedIndex {
             try note(.mark(name: NodeName.withIndex(index) { parent.name.name(of: .gone, $0) }))
         } else if parent.packed.kind == .array {
-            changes.append(.removal(name: parent.name.name(of: .element, node.place.name)))
+            changes.append(.removal(name: node.position.withView { parent.name.name(of: .element, $0) }))
         }
     }
 
@@ -127,7 +127,7 @@ public struct DocumentEditor {
         let isMember = parent.packed.kind == .object
         let name =
             isMember
-            ? parent.name.name(of: .member, node.memberName)
+            ? node.withMemberName { parent.name.name(of: .member, $0) }
             : node.position.withView { parent.name.name(of: .replacement, $0) }
         let order = isMember ? node.place.cell.map { ValueCell(node.cells.content(at: $0)).order.array } : []
         try write(value, inCell: name, salt: salt, order: order)
@@ -145,8 +145,8 @@ public struct DocumentEditor {
 
     mutating func replaceRoot(with value: ParsedValue, salt: UInt64?) throws(CommandError) {
         dropped.insert(root.name)
-        for place in 0..<root.cells.count where root.cells.name(at: place) != ValueType.rootCellName {
-            changes.append(.removal(name: root.cells.name(at: place).array))
+        for place in 0..<root.cells.count where !root.cells.isRoot(place) {
+            changes.append(.removal(name: root.cells.name(at: place)))
         }
         let change = Change.value(name: ValueType.rootCellName.array, salt: salt, order: [], packed: value.packed)
         try note(change, bytes: value.packed.count)
@@ -187,7 +187,7 @@ public struct DocumentEditor {
     public mutating func append(_ suffix: ByteView, to string: DocumentNode) throws(CommandError) {
         guard Limits.admitsValue(bytes: string.length + suffix.count) else { throw .stringTooLong }
         if suffix.isEmpty { return }
-        let last = string.places(of: .tail).last.map { string.cells.rest(at: $0).array }
+        let last = string.lastRest(among: string.places(of: .tail))
         try note(
             .insertion(prefix: string.name.name(of: .tail), after: last, before: nil, contents: [suffix.array]),
             bytes: suffix.count)

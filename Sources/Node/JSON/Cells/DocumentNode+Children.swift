@@ -1,5 +1,6 @@
 /// The children of a container: its packed ones that are not gone, merged with those that edits have added.
 import A2Base
+import A2CRDT
 import A2Keyspace
 
 extension DocumentNode {
@@ -13,29 +14,32 @@ extension DocumentNode {
     /// The number of a container's children.
     public var count: Int {
         guard mayHaveChildren else { return 0 }
-        let left = packedCount(before: packed.count)
+        let left = isCleared ? 0 : max(packed.count - places(of: .gone).count, 0)
         guard packed.kind == .object else { return left + places(of: .element).count }
         let written = places(of: .member)
         if left == 0 || written.isEmpty { return left + written.count }
-        // A member that covers a packed one must count once. Each of the smaller group is looked up in the other.
-        var coveringCount =
-            written.count <= packed.count ? written.count { packedMember(cells.rest(at: $0)) != nil } : 0
-        if written.count > packed.count {
-            forEachPacked { _, name, _ in if place(of: .member, name) != nil { coveringCount += 1 } }
+        guard min(written.count, packed.count) >= Self.keptCountMin, case .stored(let cells) = cells else {
+            return left + written.count - coveringCount(among: written)
         }
-        return left + written.count - coveringCount
+        return left + written.count - cells.count(ofNode: name.name(of: .member)) { coveringCount(among: written) }
+    }
+
+    /// Fewer members are counted again for each command.
+    private static var keptCountMin: Int { 32 }
+
+    /// The members that cover a packed one, and so must count once. Each of the smaller group is looked up in the other.
+    private func coveringCount(among written: CellPlaces) -> Int {
+        if written.count <= packed.count { return written.count { cells.withRest(at: $0, packedMember) != nil } }
+        var count = 0
+        forEachPacked { _, name, _ in if place(of: .member, name) != nil { count += 1 } }
+        return count
     }
 
     /// How many of the packed children before this index are left.
     private func packedCount(before index: Int) -> Int {
         if isCleared { return 0 }
-        let gone = places(of: .gone)
-        return max(index - (gone.firstSorted { goneIndex(at: $0) >= index } - gone.lowerBound), 0)
-    }
-
-    private func goneIndex(at place: Int) -> Int {
-        let rest = cells.rest(at: place)
-        return rest.count == 4 ? Int(rest.word32(at: 0).bigEndian) : 0
+        let goneCount = hasEdits ? NodeName.withIndex(index) { cells.places(of: .gone, in: name, before: $0).count } : 0
+        return max(index - goneCount, 0)
     }
 
     /// Added members follow the packed ones, in the order in which they were first written.
@@ -56,8 +60,9 @@ extension DocumentNode {
 
     private var directory: (directory: ChildDirectory, seed: UInt64)? {
         guard ChildDirectory.isWorthwhile(for: packed), case .stored(let cells) = cells else { return nil }
-        let words = cells.directory(inCell: cellName, at: name.offset) {
-            ChildDirectory.words(of: packed, seed: cells.hashSeed)
+        let cellName = holder.map(self.cells.name(at:)) ?? ValueType.rootCellName.array
+        let words = cellName.withView {
+            cells.directory(inCell: $0, at: name.offset) { ChildDirectory.words(of: packed, seed: cells.hashSeed) }
         }
         return (ChildDirectory(words: words), cells.hashSeed)
     }
@@ -88,7 +93,7 @@ extension DocumentNode {
         guard packed.kind == .object, mayHaveChildren else { return nil }
         let original = packedMember(name)
         if let cell = place(of: .member, name) {
-            return DocumentNode(cell: cell, of: self, name: cells.rest(at: cell), packedIndex: original?.offset)
+            return DocumentNode(cell: cell, of: self, packedIndex: original?.offset)
         }
         return original.map { DocumentNode($0.element.value, of: self, name: $0.element.name, packedIndex: $0.offset) }
     }
@@ -101,11 +106,16 @@ extension DocumentNode {
                 return try body(DocumentNode(value, of: self, name: name, packedIndex: index))
             }
             covering.insert(cell)
-            try body(DocumentNode(cell: cell, of: self, name: name, packedIndex: index))
+            try body(DocumentNode(cell: cell, of: self, packedIndex: index))
         }
         let added = written.filter { !covering.contains($0) }.map { (ValueCell(cells.content(at: $0)).order, $0) }
-        for (_, cell) in added.sorted(by: <) {
-            try body(DocumentNode(cell: cell, of: self, name: cells.rest(at: cell), packedIndex: nil))
+        // Places depend on which cells this node has packed, so names decide between equal orders.
+        let ordered = added.sorted { left, right in
+            left.0 == right.0
+                ? cells.name(at: left.1).lexicographicallyPrecedes(cells.name(at: right.1)) : left.0 < right.0
+        }
+        for (_, cell) in ordered {
+            try body(DocumentNode(cell: cell, of: self, packedIndex: nil))
         }
     }
 
@@ -118,65 +128,79 @@ extension DocumentNode {
     }
 
     /// The `ListName` of an element.
-    var position: [UInt8] { place.packedIndex.map(Self.position(ofPacked:)) ?? place.name.array }
+    var position: [UInt8] { place.packedIndex.map(Self.position(ofPacked:)) ?? withMemberName(\.array) }
 
     /// The index of the first packed element, gone or not, that does not precede the position.
     private func packedIndex(from position: ByteView) -> Int {
-        (0..<packed.count).firstSorted { index in Self.position(ofPacked: index).withView { $0 >= position } }
+        func follows(_ index: Int) -> Bool { Self.position(ofPacked: index).withView { $0 >= position } }
+        // Most elements are appended.
+        return packed.count > 0 && follows(packed.count - 1)
+            ? (0..<packed.count).firstSorted(where: follows) : packed.count
     }
 
     /// The highest position below this one, or of all. Packed elements count even if they are gone.
     func position(before limit: [UInt8]?) -> [UInt8]? {
-        let added = places(of: .element)
-        let addedEnd =
-            limit?.withView { limit in added.firstSorted { cells.rest(at: $0) >= limit } } ?? added.upperBound
+        let added = limit?.withView { cells.places(of: .element, in: name, before: $0) } ?? places(of: .element)
         let packedEnd = limit?.withView(packedIndex(from:)) ?? packed.count
         let candidates = [
-            addedEnd > added.lowerBound ? cells.rest(at: addedEnd - 1).array : nil,
+            lastRest(among: added),
             packedEnd > 0 ? Self.position(ofPacked: packedEnd - 1) : nil,
         ]
         return candidates.compactMap(\.self).max { $0.lexicographicallyPrecedes($1) }
+    }
+
+    func lastRest(among places: CellPlaces) -> [UInt8]? {
+        places.isEmpty ? nil : cells.withRest(at: cells.place(at: places.count - 1, among: places), \.array)
     }
 
     /// Nil also if this is no array. Searches the edits in logarithmic time.
     public func element(at index: Int) -> DocumentNode? {
         guard packed.kind == .array, mayHaveChildren, index >= 0 else { return nil }
         let added = places(of: .element)
-        func rank(of cell: Int) -> Int {
-            cell - added.lowerBound + packedCount(before: packedIndex(from: cells.rest(at: cell)))
+        func rank(ofAdded number: Int) -> Int {
+            if packed.count == 0 { return number }
+            return number + packedCount(before: cells.withRest(at: cells.place(at: number, among: added), packedIndex))
         }
-        let cell = added.firstSorted { rank(of: $0) >= index }
-        if cell < added.upperBound, rank(of: cell) == index { return element(addedBy: cell, mayBeReplaced: true) }
-        let packedRank = index - (cell - added.lowerBound)
+        // At most all packed elements precede an added one.
+        let candidates = min(max(index - packed.count, 0), added.count)..<min(index, added.count)
+        let number = candidates.firstSorted { rank(ofAdded: $0) >= index }
+        if number < added.count, rank(ofAdded: number) == index {
+            return element(addedBy: cells.place(at: number, among: added), mayBeReplaced: true)
+        }
+        let packedRank = index - number
         let found = hasEdits ? (0..<packed.count).firstSorted { packedCount(before: $0 + 1) > packedRank } : index
         return packedChild(at: found).map { element($0.value, packedIndex: found, mayBeReplaced: hasEdits) }
     }
 
     private func element(addedBy cell: Int, mayBeReplaced: Bool) -> DocumentNode {
-        let position = cells.rest(at: cell)
-        let replacement = mayBeReplaced ? place(of: .replacement, position) : nil
-        return DocumentNode(cell: replacement ?? cell, of: self, name: position, packedIndex: nil)
+        let replacement = mayBeReplaced ? cells.withRest(at: cell) { place(of: .replacement, $0) } : nil
+        return DocumentNode(cell: replacement ?? cell, of: self, packedIndex: nil)
     }
 
     private func element(_ value: PackedValue, packedIndex index: Int, mayBeReplaced: Bool) -> DocumentNode {
         guard mayBeReplaced, let cell = Self.position(ofPacked: index).withView({ place(of: .replacement, $0) }) else {
             return DocumentNode(value, of: self, name: .empty, packedIndex: index)
         }
-        return DocumentNode(cell: cell, of: self, name: .empty, packedIndex: index)
+        return DocumentNode(cell: cell, of: self, packedIndex: index)
     }
 
     private func forEachElement<Failure: Error>(_ body: (DocumentNode) throws(Failure) -> Void) throws(Failure) {
         var added = places(of: .element)
         let mayBeReplaced = !places(of: .replacement).isEmpty
+        var next = cells.removeFirst(of: &added)
         // The packed element that the next added one precedes.
-        var boundary = added.first.map { packedIndex(from: cells.rest(at: $0)) }
+        var boundary = next.map { cells.withRest(at: $0, packedIndex) }
         try forEachPacked { (index, _, value) throws(Failure) in
-            while (boundary ?? .max) <= index {
-                try body(element(addedBy: added.removeFirst(), mayBeReplaced: mayBeReplaced))
-                boundary = added.first.map { packedIndex(from: cells.rest(at: $0)) }
+            while let cell = next, (boundary ?? .max) <= index {
+                try body(element(addedBy: cell, mayBeReplaced: mayBeReplaced))
+                next = cells.removeFirst(of: &added)
+                boundary = next.map { cells.withRest(at: $0, packedIndex) }
             }
             try body(element(value, packedIndex: index, mayBeReplaced: mayBeReplaced))
         }
-        for cell in added { try body(element(addedBy: cell, mayBeReplaced: mayBeReplaced)) }
+        while let cell = next {
+            try body(element(addedBy: cell, mayBeReplaced: mayBeReplaced))
+            next = cells.removeFirst(of: &added)
+        }
     }
 }

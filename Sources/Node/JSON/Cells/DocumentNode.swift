@@ -8,7 +8,7 @@ import A2Keyspace
 public final class DocumentNode {
     /// How a node is attached to its parent.
     struct Place {
-        /// A member's name, or the `ListName` of an added element.
+        /// The name of a packed member. An edit has the name of its member or element in the name of its cell.
         var name = ByteView.empty
         /// The packed child that this node is, covers or replaces.
         var packedIndex: Int?
@@ -18,12 +18,12 @@ public final class DocumentNode {
 
     let cells: DocumentCells
     let name: NodeName
-    /// The cell that holds its bytes.
-    let cellName: ByteView
+    /// The edit that holds its bytes; nil for the root cell.
+    let holder: Int?
     /// As it was written.
     let packed: PackedValue
     /// The edits of this node and of its packed descendants.
-    let edits: Range<Int>
+    let edits: CellPlaces
     let parent: DocumentNode?
     let place: Place
     /// The number of containers around it.
@@ -36,25 +36,30 @@ public final class DocumentNode {
     }
 
     convenience init(root content: ByteView, cells: DocumentCells) {
-        self.init(cellName: ValueType.rootCellName, content: content, cells: cells, parent: nil, place: Place())
+        let value = ValueCell(content)
+        let id = ValueCell.valueID(cellName: ValueType.rootCellName, salt: value.salt)
+        self.init(id: id, value, cells: cells, parent: nil, place: Place())
     }
 
     /// A child whose value is in the cell of its place.
-    convenience init(cell: Int, of parent: DocumentNode, name: ByteView, packedIndex: Int?) {
+    convenience init(cell: Int, of parent: DocumentNode, packedIndex: Int?) {
+        let (id, value) = parent.cells.withCell(at: cell) { name, stored in
+            let value = ValueCell(stored.content)
+            return (ValueCell.valueID(cellName: name, salt: value.salt), value)
+        }
         self.init(
-            cellName: parent.cells.name(at: cell), content: parent.cells.content(at: cell), cells: parent.cells,
-            parent: parent, place: Place(name: name, packedIndex: packedIndex, cell: cell))
+            id: id, value, cells: parent.cells, parent: parent, place: Place(packedIndex: packedIndex, cell: cell))
     }
 
-    private init(cellName: ByteView, content: ByteView, cells: DocumentCells, parent: DocumentNode?, place: Place) {
-        let value = ValueCell(content)
+    private init(id: UInt128, _ value: ValueCell, cells: DocumentCells, parent: DocumentNode?, place: Place) {
         self.cells = cells
         self.parent = parent
         self.place = place
-        self.cellName = cellName
-        name = NodeName(valueID: ValueCell.valueID(cellName: cellName, salt: value.salt))
+        holder = place.cell
+        name = NodeName(valueID: id)
         packed = PackedValue(value.packed)
-        edits = cells.count == 0 ? 0..<0 : cells.places(from: name, upTo: packed.bytes.count)
+        // A single cell is the root, unless the document does not exist.
+        edits = cells.count <= 1 ? .none : cells.places(from: name, upTo: packed.bytes.count)
         depth = parent.map { $0.depth + 1 } ?? 0
     }
 
@@ -63,17 +68,17 @@ public final class DocumentNode {
         let offset = parent.name.offset + (child.bytes.start - parent.packed.bytes.start)
         self.parent = parent
         cells = parent.cells
-        cellName = parent.cellName
+        holder = parent.holder
         place = Place(name: memberName, packedIndex: packedIndex)
         name = NodeName(valueID: parent.name.valueID, offset: offset)
         packed = child
-        edits = parent.hasEdits ? cells.places(from: name, upTo: offset + child.bytes.count) : 0..<0
+        edits = parent.hasEdits ? cells.places(from: name, upTo: offset + child.bytes.count) : .none
         depth = parent.depth + 1
     }
 
     var hasEdits: Bool { !edits.isEmpty }
 
-    func places(of kind: EditKind) -> Range<Int> { hasEdits ? cells.places(of: kind, in: name) : 0..<0 }
+    func places(of kind: EditKind) -> CellPlaces { hasEdits ? cells.places(of: kind, in: name) : .none }
 
     func place(of kind: EditKind, _ rest: ByteView = .empty) -> Int? {
         hasEdits ? cells.place(of: kind, rest, in: name) : nil
@@ -86,8 +91,11 @@ public final class DocumentNode {
 
     public var isRoot: Bool { parent == nil }
 
-    /// For a member of an object.
-    public var memberName: ByteView { place.name }
+    /// For a member of an object. The name lasts only for the call.
+    public func withMemberName<Result>(_ body: (ByteView) -> Result) -> Result {
+        guard let cell = place.cell else { return body(place.name) }
+        return cells.withRest(at: cell, body)
+    }
 
     public var kind: PackedValue.Kind {
         guard packed.kind.isNumber, hasEdits else { return packed.kind }
@@ -132,14 +140,15 @@ extension PackedBuilder {
         if node.packed.kind == .string {
             var text = ByteBuffer(capacity: node.packed.body.count + 64)
             text.append(node.packed.body)
-            for place in node.places(of: .tail) { text.append(node.cells.content(at: place)) }
+            var tails = node.places(of: .tail)
+            while let place = node.cells.removeFirst(of: &tails) { text.append(node.cells.content(at: place)) }
             return append(.string, text.view)
         }
         guard node.packed.kind.isContainer else { return append(node.packed) }
         let start = beginContainer()
         var count = 0
         node.forEachChild { child in
-            if node.packed.kind == .object { append(name: child.memberName) }
+            if node.packed.kind == .object { child.withMemberName { append(name: $0) } }
             append(child)
             count += 1
         }

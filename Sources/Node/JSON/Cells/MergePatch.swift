@@ -23,7 +23,7 @@ extension DocumentEditor {
         var index: [[UInt8]: DocumentNode]?
         if patch.count >= Self.indexedCountMin {
             index = [:]
-            node.forEachChild { index?[$0.memberName.array] = $0 }
+            node.forEachChild { index?[$0.withMemberName(\.array)] = $0 }
         }
         for (name, value) in patch.children {
             let member = index.map { $0[name.array] } ?? node.member(named: name)

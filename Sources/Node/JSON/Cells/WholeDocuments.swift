@@ -45,12 +45,12 @@ extension CollectionHandle {
         DocumentNode(self).withValue { ParsedValue(packed: $0.bytes.array, depth: 0) }
     }
 
-    /// The positions in `OrderedCells` of the edits that belong to no visible value.
+    /// The numbers in `OrderedCells` of the edits that belong to no visible value.
     public var strayEdits: [Int] {
         let root = DocumentNode(self)
         var isUsed = [Bool](repeating: false, count: root.cells.count)
         if count > 0 { root.markEdits(&isUsed) }
-        return isUsed.indices.filter { !isUsed[$0] && root.cells.name(at: $0) != ValueType.rootCellName }
+        return isUsed.indices.filter { !isUsed[$0] && !root.cells.isRoot($0) }
     }
 }
 

@@ -237,10 +237,10 @@ private func objectLength(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func memberNames(_ call: inout Invocation) throws(CommandError) {
     func write(_ object: DocumentNode) {
-        var names: [ByteView] = []
-        object.forEachChild { names.append($0.memberName) }
+        var names: [[UInt8]] = []
+        object.forEachChild { names.append($0.withMemberName(\.array)) }
         call.reply.array(names.count)
-        for name in names { call.reply.bulk(name) }
+        for name in names { call.reply.bulk(bytes: name) }
     }
     let (path, matches) = try call.selection()
     guard path.isLegacy else {
