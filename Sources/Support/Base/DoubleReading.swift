@@ -36,7 +36,13 @@ public struct PlainDecimal {
         isNegative = text.start[0] == UInt8(ascii: "-")
         let first = isNegative ? 1 : 0
         var point = -1
-        for index in first..<text.count {
+        var index = first
+        while index < text.count {
+            if index &+ 8 <= text.count, digits < 100_000_000_000, let eight = Self.digits(in: text.word64(at: index)) {
+                digits = digits &* 100_000_000 &+ eight
+                index &+= 8
+                continue
+            }
             let digit = text.start[index] &- 48
             if digit < 10, digits < 1_000_000_000_000_000_000 {
                 digits = digits &* 10 &+ UInt64(digit)
@@ -45,9 +51,20 @@ public struct PlainDecimal {
             } else {
                 return nil
             }
+            index &+= 1
         }
         guard text.count - first > (point < 0 ? 0 : 1) else { return nil }
         if point >= 0 { decimals = text.count - 1 - point }
+    }
+
+    /// The number that eight bytes spell, if all are digits. Neighbours are joined in three steps.
+    @inline(__always)
+    private static func digits(in word: UInt64) -> UInt64? {
+        let ones = word &- 0x3030_3030_3030_3030
+        guard (ones | (ones &+ 0x7676_7676_7676_7676)) & 0x8080_8080_8080_8080 == 0 else { return nil }
+        let twos = (ones &* 10 &+ ones >> 8) & 0x00FF_00FF_00FF_00FF
+        let fours = (twos &* 100 &+ twos >> 16) & 0x0000_FFFF_0000_FFFF
+        return (fours &* 10000 &+ fours >> 32) & 0xFFFF_FFFF
     }
 
     public var double: Double { isNegative ? -Self.double(digits, decimals) : Self.double(digits, decimals) }
@@ -70,12 +87,16 @@ public struct PlainDecimal {
         // A double keeps any fifteen digits.
         if digits < 1_000_000_000_000_000 { return true }
         let value = Self.double(digits, decimals)
-        guard Self.double(digits / 10, decimals - 1) != value, Self.double(digits / 10 + 1, decimals - 1) != value,
-            case let shift = 52 - value.exponent - decimals, 1..<128 ~= shift
-        else { return false }
-        // The exact value of the double, times 10^decimals, is `scaled / 2^shift`.
-        let scaled = UInt128(value.significandBitPattern | 1 << 52) * UInt128(Self.powersOfFive[decimals])
-        let half = UInt128(1) << (shift - 1)
-        return (scaled + half) >> shift == UInt128(digits) && (scaled + half - 1) >> shift == UInt128(digits)
+        guard case let shift = 1075 - Int(value.exponentBitPattern) - decimals, 1..<120 ~= shift else { return false }
+        // In units of 10^-decimals / 2^shift, the double is exactly `scaled`, and the next one is `gap` away.
+        let gap = UInt128(Self.powersOfFive[decimals])
+        let scaled = UInt128(value.significandBitPattern | 1 << 52) &* gap
+        func doubleDistance(to digits: UInt64) -> UInt128 {
+            let other = UInt128(digits) &<< UInt128(truncatingIfNeeded: shift)
+            return 2 &* (max(other, scaled) &- min(other, scaled))
+        }
+        let shorter = digits - digits % 10
+        return doubleDistance(to: digits) < 1 &<< UInt128(truncatingIfNeeded: shift)
+            && doubleDistance(to: shorter) > gap && doubleDistance(to: shorter + 10) > gap
     }
 }

@@ -175,7 +175,9 @@ struct DocumentParser: ~Copyable {
 
     private mutating func readDigits() throws(CommandError) {
         guard current &- 48 < 10 else { throw unexpected("invalid number", in: "a value") }
-        while current &- 48 < 10 { at += 1 }
+        var end = at
+        while end < text.count, text.start[end] &- 48 < 10 { end &+= 1 }
+        at = end
     }
 
     private mutating func readNumber() throws(CommandError) {
