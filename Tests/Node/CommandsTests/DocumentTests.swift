@@ -114,6 +114,58 @@ import Testing
         #expect((Int(harness.line("MEMORY USAGE l SAMPLES 0").dropFirst()) ?? .max) < 200_000)
     }
 
+    @Test("With peers, appended elements are packed") func appends() throws {
+        Self.withPeers(harness)
+        _ = harness.line("JSON.SET l $ []")
+        for number in 0..<3000 { _ = harness.line("JSON.ARRAPPEND l $ \(number)") }
+        #expect(harness.text("JSON.GET", "l") == "\(Array(0..<3000))".replacing(" ", with: ""))
+        #expect(try #require(Int(harness.line("MEMORY USAGE l SAMPLES 0").dropFirst())) < 3000 * 24)
+    }
+
+    @Test("Elements and appended texts keep their order where only some are small enough to be packed") func forms() {
+        Self.withPeers(harness)
+        var random = SeededRandom(seed: 1)
+        var elements = ["0", "1"]
+        var tail = ""
+        _ = harness.line("JSON.SET l $ [0,1]")
+        _ = harness("JSON.SET", "s", "$", "\"\"")
+        for number in 0..<150 {
+            let text = "\(number)" + String(repeating: "x", count: random.below(3) == 0 ? 1000 : 0)
+            let index = random.below(elements.count + 1)
+            _ = harness("JSON.ARRINSERT", "l", "$", "\(index)", "\"\(text)\"")
+            _ = harness("JSON.STRAPPEND", "s", "$", "\"\(text)\"")
+            elements.insert("\"\(text)\"", at: index)
+            tail += text
+        }
+        #expect(harness.text("JSON.GET", "l") == "[\(elements.joined(separator: ","))]")
+        #expect(elements.indices.map { harness.text("JSON.GET", "l", "[\($0)]") } == elements)
+        #expect(harness.text("JSON.GET", "s") == "\"\(tail)\"")
+    }
+
+    @Test("The size of an object with many edited members follows each change") func keptCount() {
+        Self.withPeers(harness)
+        _ = harness("JSON.SET", "o", "$", "{" + (0..<900).map { "\"m\($0)\":0" }.joined(separator: ",") + "}")
+        for number in 850..<950 { _ = harness.line("JSON.SET o $.m\(number) 1") }
+        for (edit, count) in [("TYPE o", 950), ("SET o $.m0 1", 950), ("DEL o $.m860", 949), ("SET o $.m860 1", 950)] {
+            _ = harness.line("JSON." + edit)
+            #expect([harness.line("JSON.OBJLEN o"), harness.line("JSON.OBJLEN o")] == [":\(count)", ":\(count)"])
+        }
+        let script = "redis.call('JSON.SET', 'o', '$.m1', 1) return redis.call('JSON.OBJLEN', 'o')"
+        #expect(harness("EVAL", script, "1", "o") == ":950")
+    }
+
+    @Test("An event loop hands a long path over, before the command has changed anything") func longPath() {
+        _ = harness("JSON.SET", "l", "$", "\(Array(0..<5000))")
+        harness.longScripts = .handOver
+        #expect(harness.line("JSON.NUMINCRBY l $[0] 1") == "$3|[1]")
+        #expect(harness("JSON.DEL", "l", "$[?(@>0)]") == "")
+        #expect(harness.line("JSON.ARRLEN l") == ":5000")
+        for line in ["MULTI", "JSON.DEL l $[?(@>4000)]"] { _ = harness.line(line) }
+        #expect(harness.line("EXEC") == "*1|:999")
+        harness.longScripts = .runHere
+        #expect(harness("JSON.DEL", "l", "$[?(@>0)]") == ":4001")
+    }
+
     @Test("A small document allows a path little work") func smallDocument() {
         _ = harness("JSON.SET", "k", "$", String(repeating: "[1,", count: 40) + "1" + String(repeating: "]", count: 40))
         #expect(harness("JSON.TYPE", "k", "$..*..*..*..*").hasPrefix("-ERR the path needs too many steps"))

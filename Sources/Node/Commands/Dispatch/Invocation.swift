@@ -20,6 +20,8 @@ public struct Invocation: ~Copyable {
     public var effect = Effect.none
     /// Inside MULTI: the command must not block, and its effect is deferred until after EXEC.
     public var isInTransaction = false
+    /// Set when the command is rerun after `CommandError.takesLong`.
+    public var mayTakeLong = false
     /// For a command that `managesScripts`; nil if scripting is disabled.
     public var scriptState: Unmanaged<ScriptState>?
     /// Set when the command is rerun for a blocked client.

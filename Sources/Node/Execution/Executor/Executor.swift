@@ -213,9 +213,27 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         do {
             try call.command.handler(&call)
         } catch {
-            fail(&call, error)
+            if isHandedOver(&call, after: error) { return }
         }
         count(&call)
+    }
+
+    /// An event loop leaves a command that takes long to the script thread. Anywhere else it runs again at once.
+    @inline(never)
+    private func isHandedOver(_ call: inout Invocation, after error: CommandError) -> Bool {
+        guard case .fixed(let text) = error, case .fixed(let long) = CommandError.takesLong,
+            ByteView(text) == ByteView(long)
+        else {
+            fail(&call, error)
+            return false
+        }
+        if longScripts == .handOver, !call.isInTransaction, !context.pointee.drafts {
+            call.effect = .handOver(partitions(of: call.command, call.arguments))
+            return true
+        }
+        call.mayTakeLong = true
+        do { try call.command.handler(&call) } catch { fail(&call, error) }
+        return false
     }
 
     @inline(__always)

@@ -12,11 +12,14 @@ public struct PathEvaluator {
     /// For all paths that this evaluator is given. A step visits one node.
     private var stepsLeft = Self.stepsMin
     private var hasMeasuredDocument = false
+    private let mayTakeLong: Bool
     /// The nodes that the results so far keep alive.
     private var keptCount = 0
 
     /// Any document allows a few milliseconds of work, and a large one as much as reading it a few times.
     private static var stepsMin: Int { 1 << 14 }
+    /// An event loop takes this many, in about a millisecond.
+    private static var briefSteps: Int { workLimit(1 << 12, small: 4) }
     private static var stepsPerByte: Int { 4 }
     private static var stepsMax: Int { 1 << 23 }
     private static var nodeBytes: Int { 256 }
@@ -24,7 +27,9 @@ public struct PathEvaluator {
     private static var childrenPerStep: Int { 16 }
     private static var bytesPerStep: Int { 64 }
 
-    public init(root: DocumentNode, memory: RequestMemory) {
+    /// Without `mayTakeLong`, more than brief work ends with `CommandError.takesLong`.
+    public init(root: DocumentNode, memory: RequestMemory, mayTakeLong: Bool = true) {
+        self.mayTakeLong = mayTakeLong
         self.root = root
         self.memory = memory
     }
@@ -55,6 +60,7 @@ public struct PathEvaluator {
 
     private mutating func spend(steps: Int) throws(CommandError) {
         stepsLeft -= steps
+        guard mayTakeLong || Self.stepsMin - stepsLeft <= Self.briefSteps else { throw .takesLong }
         if stepsLeft < 0, !exchange(&hasMeasuredDocument, with: true) {
             let cells = root.cells
             let bytes = (0..<cells.count).reduce(root.packed.bytes.count) { $0 + cells.content(at: $1).count }

@@ -52,7 +52,11 @@ extension Invocation {
         do { return try ParsedValue(text: arguments[index]) } catch { throw .bytes(Array("ERR ".utf8) + error.text) }
     }
 
-    func evaluator(_ root: DocumentNode) -> PathEvaluator { PathEvaluator(root: root, memory: RequestMemory(node)) }
+    /// A command of one key evaluates its paths before it writes or replies, so it can begin again on another thread.
+    func evaluator(_ root: DocumentNode) -> PathEvaluator {
+        PathEvaluator(
+            root: root, memory: RequestMemory(node), mayTakeLong: mayTakeLong || !command.pointee.hasSingleKey)
+    }
 
     func matches(of path: DocumentPath, in root: DocumentNode) throws(CommandError) -> [DocumentNode] {
         var evaluator = evaluator(root)
