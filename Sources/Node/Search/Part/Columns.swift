@@ -153,10 +153,13 @@ struct VectorColumn {
         case .single(let components):
             func measure(_ index: Int) { visit(index, Double(distance(ofSingles: index, to: components, metric))) }
             // The estimates of all vectors cost as much as the distances of a few.
-            guard let signs, limit < .infinity, 16 * candidates.count > documents.count else {
+            guard let signs, let table = target.signTable, limit < .infinity, 16 * candidates.count > documents.count
+            else {
                 return documents.indices.forEach(measure)
             }
-            signs.forEachVector(near: components, limit: Float(limit), margin: target.margin, measure)
+            signs.withVectors(near: components, table, limit: Float(limit), margin: target.margin) { found in
+                for index in found { measure(Int(index)) }
+            }
         }
     }
 

@@ -10,9 +10,10 @@ struct SignCodes {
     private let metric: VectorFormat.Metric
     private let centre: [Float]
     private let centreSquares: Float
-    private var codes: [UInt64] = []
-    /// Two for each vector: the length of one sign, and the part of a distance that does not depend on the query.
-    private var factors: [Float] = []
+    /// See `a2_block_codes`. A vector's scale is the length of one sign, and its offset is the part of a distance that
+    /// does not depend on the query.
+    private var blocks: [UInt8] = []
+    private var count = 0
     /// The number of vectors from which the centre was computed.
     private let centredCount: Int
 
@@ -21,7 +22,7 @@ struct SignCodes {
     static var vectorCountMin: Int { 16 }
     /// The mean of this many vectors hardly moves.
     private static var centredCountMax: Int { 256 }
-    private static var planeCount: Int { 4 }
+    private static var blockCount: Int { Int(a2_block_codes) }
 
     init(_ components: [Float], _ format: VectorFormat) {
         let dimensions = format.dimensions
@@ -34,52 +35,95 @@ struct SignCodes {
         }
         centre = sums.map { $0.isFinite ? $0 / Float(sampleCount) : 0 }
         centreSquares = centre.reduce(0) { $0 + $1 * $1 }
-        codes.reserveCapacity(centredCount * wordCount)
-        factors.reserveCapacity(2 * centredCount)
+        blocks.reserveCapacity((centredCount + Self.blockCount - 1) / Self.blockCount * blockBytes)
         for vector in 0..<centredCount { append(components[(vector * dimensions)...]) }
     }
 
-    private var count: Int { factors.count / 2 }
-    private var wordCount: Int { (centre.count + 63) / 64 }
-    var footprintBytes: Int { centre.footprintBytes + codes.footprintBytes + factors.footprintBytes }
+    fileprivate static func rowCount(dimensions: Int) -> Int { (dimensions + 15) / 16 * 2 }
+
+    private var rowCount: Int { Self.rowCount(dimensions: centre.count) }
+    private var blockBytes: Int { Self.blockCount * (rowCount + 2 * MemoryLayout<Float>.size) }
+    /// Of the inner product in a distance.
+    private var weight: Float { metric == .euclidean ? 2 : 1 }
+    var footprintBytes: Int { centre.footprintBytes + blocks.footprintBytes }
     var needsNewCentre: Bool { centredCount < Self.centredCountMax && count >= 2 * centredCount }
 
     /// Adds the vector with which the components begin.
     mutating func append(_ components: ArraySlice<Float>) {
-        let wordCount = wordCount
+        let place = count % Self.blockCount
+        if place == 0 {
+            blocks.makeRoom(for: blockBytes)
+            blocks += repeatElement(0, count: blockBytes)
+        }
+        count += 1
         let centre = centre
-        codes.makeRoom(for: wordCount)
-        codes += repeatElement(0, count: wordCount)
-        factors.makeRoom(for: 2)
+        let start = blocks.count - blockBytes
+        let factors = start + Self.blockCount * rowCount + place * MemoryLayout<Float>.size
         components.withUnsafeBufferPointer { vector in
             guard let vector = vector.baseAddress else { return }
             let residual = a2_residual_of(vector, centre, centre.count)
-            codes.withUnsafeMutableBufferPointer { codes in
-                guard let code = codes.baseAddress?.advanced(by: codes.count - wordCount) else { return }
-                a2_bit_planes(vector, centre, centre.count, residual.largest_magnitude, 1, code)
+            let scale = residual.magnitudes > 0 ? residual.squares / residual.magnitudes : 0
+            // A query sums its own components by the signs, so the centre's share is taken out here.
+            let offset =
+                (metric == .euclidean ? residual.squares : -residual.product_with_centre)
+                + weight * scale * residual.centre_with_signs
+            blocks.withUnsafeMutableBytes { blocks in
+                let column = start + place % 16 * 2 + place / 16
+                for index in centre.indices {
+                    blocks[column + index / 8 * Self.blockCount] |=
+                        (vector[index] > centre[index] ? 1 : 0) << (index % 8)
+                }
+                blocks.storeBytes(of: scale, toByteOffset: factors, as: Float.self)
+                blocks.storeBytes(of: offset, toByteOffset: factors + 4 * Self.blockCount, as: Float.self)
             }
-            factors.append(residual.magnitudes > 0 ? residual.squares / residual.magnitudes : 0)
-            factors.append(metric == .euclidean ? residual.squares : -residual.product_with_centre)
         }
     }
 
-    /// Visits the vectors whose distance may be `limit` or less, and any whose estimate is no number.
+    /// Lends the vectors whose distance may be `limit` or less, and any whose estimate is no number.
     @inline(always)
-    func forEachVector(near target: [Float], limit: Float, margin: Float, _ body: (Int) -> Void) {
+    func withVectors(
+        near target: [Float], _ table: SignTable, limit: Float, margin: Float,
+        _ body: (UnsafeMutableBufferPointer<UInt32>) -> Void
+    ) {
         let residual = a2_residual_of(target, centre, centre.count)
-        let step = residual.largest_magnitude / 8
-        // The inner product of the query's difference with a vector's signs is `step * (7.5 * dimensions - distance)`.
-        let weight: Float = metric == .euclidean ? 2 : 1
-        let highest = weight * (step * 7.5 * Float(centre.count) + margin * residual.squares.squareRoot())
+        let highest = table.lowestSum + margin * (residual.squares + table.roundingSquares).squareRoot()
         let shared = metric == .euclidean ? residual.squares : 1 - residual.product_with_centre - centreSquares
-        let bound = a2_code_bound(intercept: -highest, slope: weight * step, limit: limit - shared)
-        withUnsafeTemporaryAllocation(of: UInt64.self, capacity: Self.planeCount * wordCount) { planes in
-            withUnsafeTemporaryAllocation(of: UInt32.self, capacity: count) { found in
-                guard let planes = planes.baseAddress, let found = found.baseAddress else { return }
-                a2_bit_planes(target, centre, centre.count, step, Int32(Self.planeCount), planes)
-                for place in 0..<a2_near_codes(codes, factors, count, wordCount, planes, bound, found) {
-                    body(Int(found[place]))
-                }
+        let bound = a2_code_bound(intercept: -weight * highest, slope: -weight * table.step, limit: limit - shared)
+        withUnsafeTemporaryAllocation(of: UInt32.self, capacity: count) { found in
+            guard let start = found.baseAddress else { return }
+            body(found.extracting(..<a2_near_codes(blocks, count, rowCount, table.levels, bound, start)))
+        }
+    }
+}
+
+/// The inner products of a query's vector with all 16 combinations of signs, for every four of its dimensions. One table
+/// serves all parts.
+struct SignTable {
+    /// The inner product with a vector's signs is about `lowestSum`, plus `step` times the sum of the levels that it selects.
+    fileprivate var levels: [UInt8] = []
+    fileprivate let lowestSum: Float
+    fileprivate let step: Float
+    /// The error of the levels, as an addition to the squared length that bounds the error of the signs.
+    fileprivate let roundingSquares: Float
+
+    init(_ components: [Float]) {
+        let groups = (0..<2 * SignCodes.rowCount(dimensions: components.count)).map { group in
+            var four = SIMD4<Float>()
+            for lane in 0..<4 where 4 * group + lane < components.count { four[lane] = components[4 * group + lane] }
+            return four
+        }
+        let magnitudes = groups.map { abs($0.x) + abs($0.y) + abs($0.z) + abs($0.w) }
+        let top = Float(min(63, Int(UInt16.max) / groups.count))
+        lowestSum = -magnitudes.reduce(0, +)
+        step = 2 * (magnitudes.max() ?? 0) / top
+        roundingSquares = step * step * Float(groups.count) / 4
+        levels.reserveCapacity(16 * groups.count)
+        for (four, magnitude) in zip(groups, magnitudes) {
+            for signs in 0..<16 {
+                var sum = magnitude
+                for lane in 0..<4 { sum += signs >> lane & 1 == 1 ? four[lane] : -four[lane] }
+                let level = sum / step + 0.5
+                levels.append(level > 0 ? UInt8(min(level, top)) : 0)
             }
         }
     }

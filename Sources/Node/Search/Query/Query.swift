@@ -48,10 +48,19 @@ struct VectorTarget {
     let field: Int
     let format: VectorFormat
     let vector: Vector
+    /// Nil for a field that is scanned exactly.
+    let signTable: SignTable?
     /// The name under which rows have their distance.
     var distanceName: [UInt8]?
     /// EF_RUNTIME, if the query has one.
     var searchWidth: Int?
+
+    init(field: Int, format: VectorFormat, vector: Vector) {
+        self.field = field
+        self.format = format
+        self.vector = vector
+        signTable = if format.hasSignCodes, case .single(let components) = vector { SignTable(components) } else { nil }
+    }
 
     /// By how many bounds of its standard error an estimate of `SignCodes` must miss. The default width gives 1.4.
     var margin: Float {

@@ -92,29 +92,27 @@ uint16_t a2_crc16(const void *_Nonnull bytes, size_t count);
 const void *_Nullable a2_memory_search(
     const void *_Nonnull haystack, size_t count, const void *_Nonnull needle, size_t needle_count);
 
-// Sums over the components of `vector - centre`.
+// Sums over the components of `vector - centre`. The last is the inner product of their signs with the centre.
 typedef struct {
-    float squares, magnitudes, largest_magnitude, product_with_centre;
+    float squares, magnitudes, product_with_centre, centre_with_signs;
 } a2_residual;
 
 a2_residual a2_residual_of(const float *_Nonnull vector, const float *_Nonnull centre, size_t dimensions);
 
-// Rounds each component of `(vector - centre) / step` down to a number of `plane_count` bits, offset by half their
-// range. For every 64 dimensions it writes one word for each of these bits, the lowest first.
-void a2_bit_planes(
-    const float *_Nonnull vector, const float *_Nonnull centre, size_t dimensions, float step, int plane_count,
-    uint64_t *_Nonnull planes);
+// Codes are stored in blocks of this many. A block has a row of 32 bytes for every eight dimensions, then 32 scales and
+// 32 offsets as floats. A row has the first 16 codes in its even bytes, and the others in its odd ones.
+enum { a2_block_codes = 32 };
 
-// A line over the distance of a code: the sum of its Hamming distances to four planes, weighted 1, 2, 4 and 8.
+// A line over the sum of a code: each half of each of its bytes selects one of 16 levels, and these add up.
 typedef struct {
     float intercept, slope, limit;
 } a2_code_bound;
 
-// Lists the codes for which `offset + scale * (intercept + slope * distance)` is not above the limit, and returns their
-// number. A code has `words` words, and two factors: its scale and its offset.
+// Lists the codes for which `offset + scale * (intercept + slope * sum)` is not above the limit, and returns their number.
+// `levels` has 32 bytes below 64 for each row, and no sum may pass 16 bits. The number of rows is even.
 size_t a2_near_codes(
-    const uint64_t *_Nonnull codes, const float *_Nonnull factors, size_t count, size_t words,
-    const uint64_t *_Nonnull planes, a2_code_bound bound, uint32_t *_Nonnull found);
+    const uint8_t *_Nonnull blocks, size_t count, size_t rows, const uint8_t *_Nonnull levels, a2_code_bound bound,
+    uint32_t *_Nonnull found);
 
 // The simulated process that the calling thread is running, if any.
 void *_Nullable *_Nonnull a2_simulation_hooks(void);
