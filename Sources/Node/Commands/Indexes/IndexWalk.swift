@@ -30,6 +30,12 @@ class IndexTask {
         }
     }
 
+    enum PassOrder {
+        case ascending
+        /// Nil ends the pass.
+        case chosen(Int?)
+    }
+
     let index: SearchIndex
     let setting: Setting
     fileprivate var wantedValues: ColdRequest?
@@ -72,6 +78,12 @@ class IndexTask {
 
     /// The part is up to date. Returns the position at which the pass continues.
     func visit(_ slice: PartSlice, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Int { slice.end }
+
+    /// Called before each partition of a later pass.
+    func order(inPass pass: Int) -> PassOrder { .ascending }
+
+    /// The pass has seen all parts of this partition.
+    func end(partition: Int, pass: Int) {}
 
     /// Whether the visit has to end, and to be repeated once the tier has read these documents.
     final func awaitsColdValues(of keys: @autoclosure () -> [[UInt8]], _ visit: PartitionVisit) -> Bool {
@@ -173,12 +185,18 @@ final class IndexWalk: Walk {
             partition = nil
             return
         }
-        guard position == IndexPart.allPositions.upperBound else { return }
+        guard position == IndexPart.allPositions.upperBound, let ended = partition else { return }
         position = 0
-        advance()
-        guard partition == nil else { return }
-        pass += 1
-        move(to: 0)
+        task.end(partition: ended, pass: pass)
+        turnToPartition(from: ended + 1)
+        while partition == nil, pass < passCount {
+            pass += 1
+            turnToPartition(from: 0)
+        }
+    }
+
+    private func turnToPartition(from first: Int) {
+        if case .chosen(let next) = task.order(inPass: pass) { partition = next } else { move(to: first) }
     }
 
     private func step(_ visit: PartitionVisit) throws(CommandError) {

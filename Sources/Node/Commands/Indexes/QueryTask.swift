@@ -51,6 +51,14 @@ final class QueryTask: IndexTask {
         } catch { throw .built(error.text) }
     }
 
+    override func order(inPass pass: Int) -> PassOrder {
+        pass == 1 && run.ranksPartitions ? .chosen(run.nextPartition()) : .ascending
+    }
+
+    override func end(partition: Int, pass: Int) {
+        if pass == 0, run.ranksPartitions { run.endCounting(partition: partition) }
+    }
+
     override func prepareReply() throws(CommandError) -> Bool {
         guard let rows = try searching({ () throws(SearchError) in try run.takeRows() }) else { return true }
         if setting.isPart {

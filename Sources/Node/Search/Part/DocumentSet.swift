@@ -27,6 +27,12 @@ struct DocumentSet {
         words[number >> 6] |= 1 << (number & 63)
     }
 
+    /// Spares later inserts of the numbers below `capacity` a second allocation.
+    @inline(__always)
+    mutating func makeRoom(capacity: Int) {
+        if words.isEmpty { grow(toWords: (capacity + 63) / 64) }
+    }
+
     private mutating func grow(toWords count: Int) {
         if words.isEmpty {
             words = Array(repeating: 0, count: count)

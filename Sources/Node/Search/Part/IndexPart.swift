@@ -38,9 +38,8 @@ public final class IndexPart {
     let schema: Schema
     public let positions: Range<Int>
     private let seed: UInt64
+    /// The value of a key is its latest number.
     let keys: TermTable
-    /// The latest number of each key, and the key of each number.
-    private var documentOfKey: [UInt32] = []
     private(set) var keyOfDocument: [UInt32] = []
     private(set) var positionOfDocument: [UInt32] = []
     /// The numbers that stand for the present state of a key, and those of them that are documents. The others have
@@ -80,8 +79,7 @@ public final class IndexPart {
     var numberCount: Int { keyOfDocument.count }
 
     public var footprintBytes: Int {
-        keys.footprintBytes + documentOfKey.footprintBytes + 2 * keyOfDocument.footprintBytes + 3
-            * current.footprintBytes
+        keys.footprintBytes + 2 * keyOfDocument.footprintBytes + 3 * current.footprintBytes
             + deadlines.footprintBytes + scores.footprintBytes + text.footprintBytes + sortKeys.footprintBytes
             + fields.reduce(fields.footprintBytes) { $0 + $1.footprintBytes }
     }
@@ -98,7 +96,7 @@ public final class IndexPart {
         census[.positions] = text.words.positionCount
         census[.positionBytes] = text.words.positionBytes
         census[.keyBytes] = keys.footprintBytes
-        census[.documentBytes] = documentOfKey.footprintBytes + 2 * keyOfDocument.footprintBytes
+        census[.documentBytes] = 2 * keyOfDocument.footprintBytes
         return census
     }
 
@@ -133,7 +131,7 @@ public final class IndexPart {
         copy.scores = scores.copy(numbers)
         copy.text.copy(text, numbers)
         invariant(copy.staleCount == 0, "a key has two current numbers in an index")
-        invariant(copy.text.lengths.count == copy.numberCount, "a copy of a text index has lost documents")
+        invariant(copy.text.documentCount == copy.numberCount, "a copy of a text index has lost documents")
         copy.fields = zip(fields, schema.fields).map { former, definition in
             var field = FieldIndex(tags: InvertedIndex(seed: seed))
             field.tags.copy(former.tags, numbers)
@@ -152,9 +150,7 @@ public final class IndexPart {
     // MARK: Writing
 
     public func remove(_ key: ByteView) {
-        guard let number = keys.number(of: key).map({ Int(documentOfKey[$0]) }), current.contains(number) else {
-            return
-        }
+        guard let number = document(of: key), current.contains(number) else { return }
         current.remove(number)
         live.remove(number)
         failed.remove(number)
@@ -195,7 +191,7 @@ public final class IndexPart {
         }
         let foreign = traits.language.flatMap { $0 == schema.language ? nil : Stemmer(language: $0) }
         text.append(texts, schema, stemmer, foreign: foreign)
-        invariant(text.lengths.count == numberCount, "the text index numbers its documents differently")
+        invariant(text.documentCount == numberCount, "the text index numbers its documents differently")
     }
 
     private func appendNumber(for key: ByteView, at position: Int, deadlineMilliseconds: Int64?) -> Int {
@@ -203,8 +199,7 @@ public final class IndexPart {
         remove(key)
         let number = numberCount
         let keyNumber = keys.insert(key)
-        if keyNumber == documentOfKey.count { documentOfKey.append(0) }
-        documentOfKey[keyNumber] = UInt32(number)
+        keys[valueOf: keyNumber] = number
         keyOfDocument.append(UInt32(keyNumber))
         positionOfDocument.append(UInt32(position))
         current.insert(number)
@@ -274,7 +269,7 @@ public final class IndexPart {
         keys.withTerm(Int(keyOfDocument[document]), body)
     }
 
-    func document(of key: ByteView) -> Int? { keys.number(of: key).map { Int(documentOfKey[$0]) } }
+    func document(of key: ByteView) -> Int? { keys.number(of: key).map { keys[valueOf: $0] } }
 
     func score(of document: Int) -> Double { scores.firstValue(of: document) ?? schema.score }
 

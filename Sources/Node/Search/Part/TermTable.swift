@@ -3,68 +3,95 @@
 /// Each of the 256 partitions has its own tables, so most terms have very few documents. A table therefore consists of a
 /// few flat arrays, with no allocation for a term. Nothing is ever removed: the part is copied instead.
 ///
-/// The tables are classes, because each use of a struct would retain and release all its arrays.
+/// A copy numbers its terms in their order, so that those with a prefix are adjacent, and so are their postings.
 import A2Base
 
 final class TermTable {
+    private struct Term {
+        /// In `bytes`.
+        let end: Int
+        /// For the table's owner. A search that finds the term has it in the cache.
+        var value = -1
+    }
+
     private let seed: UInt64
-    private var bytes: [UInt8] = []
-    /// Where each term ends in `bytes`.
-    private var ends: [Int] = []
+    private var bytes = FlatArray<UInt8>()
+    private var terms = FlatArray<Term>()
+    /// The terms before this number ascend.
+    private var sortedCount = 0
     /// Open addressing. A slot holds a term's number plus one, or zero. Its spare high bits are those of the term's
     /// hash, so that a search rarely reads another term.
-    private var slots: [UInt32] = []
+    private var slots = FlatArray<UInt32>()
 
     init(seed: UInt64) { self.seed = seed }
 
-    var count: Int { ends.count }
-    var footprintBytes: Int { bytes.footprintBytes + ends.footprintBytes + slots.footprintBytes }
+    var count: Int { terms.count }
+    var footprintBytes: Int { bytes.footprintBytes + terms.footprintBytes + slots.footprintBytes }
 
-    @inline(__always)
-    func withTerm<Result>(_ number: Int, _ body: (ByteView) -> Result) -> Result {
-        let start = number == 0 ? 0 : ends[number - 1]
-        return bytes.withView { body($0.slice(start, ends[number] - start)) }
+    /// Valid until the next insert.
+    @inline(always)
+    private func term(_ number: Int) -> ByteView {
+        let start = number == 0 ? 0 : terms[number - 1].end
+        return bytes.view.slice(start, terms[number].end - start)
+    }
+
+    /// `body` must not insert into this table.
+    @inline(always)
+    func withTerm<Result>(_ number: Int, _ body: (ByteView) -> Result) -> Result { body(term(number)) }
+
+    /// Negative until it is set.
+    subscript(valueOf number: Int) -> Int {
+        @inline(always) get { terms[number].value }
+        @inline(always) set { terms[number].value = newValue }
     }
 
     @inline(always)
-    func forEachTerm(beginningWith prefix: [UInt8], _ body: (_ number: Int, _ term: ByteView) -> Void) {
-        let ends = ends
-        bytes.withView { bytes in
-            var end = 0
-            terms: for number in ends.indices {
-                let start = exchange(&end, with: ends[number])
-                guard end - start >= prefix.count else { continue }
-                for offset in prefix.indices where bytes[start + offset] != prefix[offset] { continue terms }
-                body(number, bytes.slice(start, end - start))
+    func forEachTerm(beginningWith prefix: ByteView, _ body: (_ number: Int, _ term: ByteView) -> Void) {
+        var number = prefix.isEmpty ? 0 : (0..<sortedCount).firstSorted { term($0) >= prefix }
+        while number < count {
+            let term = term(number)
+            // The first byte spares most terms a call.
+            if prefix.isEmpty
+                || term.count >= prefix.count && term[0] == prefix[0] && term.slice(0, prefix.count) == prefix
+            {
+                body(number, term)
+            } else if number < sortedCount {
+                number = sortedCount - 1
             }
+            number += 1
         }
     }
 
-    /// Reads byte by byte, because lending a view would retain and release the array.
-    @inline(always)
-    func isTerm(_ number: Int, after other: [UInt8]) -> Bool {
-        let start = number == 0 ? 0 : ends[number - 1]
-        let length = ends[number] - start
-        for offset in 0..<min(length, other.count) where bytes[start + offset] != other[offset] {
-            return bytes[start + offset] > other[offset]
+    /// The numbers of all terms in the order of their bytes.
+    var ascendingNumbers: [Int] {
+        var added = Array(sortedCount..<count).sortedInline { term($0) < term($1) }[...]
+        var numbers: [Int] = []
+        numbers.reserveCapacity(count)
+        for number in 0..<sortedCount {
+            while let next = added.first, term(next) < term(number) { numbers.append(added.removeFirst()) }
+            numbers.append(number)
         }
-        return length > other.count
+        return numbers + added
     }
 
     func number(of term: ByteView) -> Int? {
-        guard !slots.isEmpty, case let entry = slots[find(term).slot], entry != 0 else { return nil }
+        guard slots.count > 0, case let entry = slots[find(term).slot], entry != 0 else { return nil }
         return number(in: entry)
     }
 
+    @inline(always)
+    func prefetch(_ term: ByteView) {
+        if slots.count > 0 { slots.prefetch(Int(truncatingIfNeeded: keyHash(term, seed: seed)) & (slots.count - 1)) }
+    }
+
     /// A new term gets the next number.
-    func insert(_ term: ByteView) -> Int {
+    func insert(_ new: ByteView) -> Int {
         if 4 * count >= 3 * slots.count { grow() }
-        let (slot, tag) = find(term)
+        let (slot, tag) = find(new)
         if slots[slot] == 0 {
-            bytes.makeRoom(for: term.count)
-            bytes += term.raw
-            ends.makeRoom(for: 1)
-            ends.append(bytes.count)
+            if sortedCount == count, count == 0 || term(count - 1) < new { sortedCount += 1 }
+            bytes.append(contentsOf: new)
+            terms.append(Term(end: bytes.count))
             slots[slot] = tag | UInt32(count)
         }
         return number(in: slots[slot])
@@ -84,7 +111,9 @@ final class TermTable {
     }
 
     private func grow() {
-        slots = Array(repeating: 0, count: max(2 * slots.count, 8))
+        let slotCount = max(2 * slots.count, 8)
+        slots.removeAll()
+        slots.extend(to: slotCount, with: 0)
         for number in 0..<count {
             let (slot, tag) = withTerm(number) { find($0) }
             slots[slot] = tag | UInt32(number + 1)
@@ -97,15 +126,32 @@ struct Posting {
     let document: Int
     let field: Int
     let count: Int
-    fileprivate let positions: ByteReader
+    fileprivate let positions: PostingReader
 
     func forEachPosition(_ body: (Int) -> Void) {
         var reader = positions
         var position = 0
         for _ in 0..<count {
-            position += Int(reader.varint())
+            position += reader.next()
             body(position)
         }
+    }
+}
+
+/// Reads what `InvertedIndex` has written, so it checks nothing. `ByteReader` takes a call for most document numbers.
+private struct PostingReader {
+    var at: UnsafePointer<UInt8>
+
+    @inline(always)
+    mutating func next() -> Int {
+        var number = 0
+        var shift = 0
+        repeat {
+            number |= Int(at.pointee & 127) &<< shift
+            shift &+= 7
+            at += 1
+        } while at[-1] >= 128
+        return number
     }
 }
 
@@ -115,10 +161,9 @@ struct Posting {
 ///
 ///     posting = distanceBack document field count positionStep...      all varints
 final class InvertedIndex {
+    /// The value of a term is the offset of its latest posting.
     let terms: TermTable
-    private var postings: [UInt8] = []
-    /// For each term, the offset of its latest posting; -1 before the first.
-    private var latest: [Int] = []
+    private var postings = FlatArray<UInt8>()
     private var copiedBytes = 0
     private(set) var postingCount = 0
     private(set) var positionCount = 0
@@ -129,37 +174,28 @@ final class InvertedIndex {
 
     init(seed: UInt64) { terms = TermTable(seed: seed) }
 
-    var footprintBytes: Int { terms.footprintBytes + postings.footprintBytes + latest.footprintBytes }
+    var footprintBytes: Int { terms.footprintBytes + postings.footprintBytes }
 
     /// Fills an empty index. Returns the new number of each term of `other`; nil if none of its documents is left.
     @discardableResult
     func copy(_ other: InvertedIndex, _ numbers: Renumbering) -> [Int?] {
-        postings.reserveCapacity(other.postings.count * numbers.kept.count / max(numbers.formerCount, 1))
+        postings.reserve(other.postings.count * numbers.kept.count / max(numbers.formerCount, 1))
         defer { copiedBytes = postings.count }
-        return (0..<other.terms.count).map { former in
-            var number: Int?
+        var termNumbers = [Int?](repeating: nil, count: other.terms.count)
+        for former in other.terms.ascendingNumbers {
             other.forEachPosting(of: former) { posting in
                 guard let document = numbers[posting.document] else { return }
-                let term = number ?? other.terms.withTerm(former) { insert($0) }
-                number = term
+                let term = termNumbers[former] ?? other.terms.withTerm(former, terms.insert)
+                termNumbers[former] = term
                 beginPosting(term: term, document: document, field: posting.field, count: posting.count)
                 var steps = posting.positions
-                for _ in 0..<posting.count { append(positionStep: Int(steps.varint())) }
+                for _ in 0..<posting.count { append(positionStep: steps.next()) }
             }
-            return number
         }
+        return termNumbers
     }
 
-    func insert(_ term: [UInt8]) -> Int { term.withView { insert($0) } }
-
-    private func insert(_ term: ByteView) -> Int {
-        let number = terms.insert(term)
-        if number == latest.count {
-            latest.makeRoom(for: 1)
-            latest.append(-1)
-        }
-        return number
-    }
+    func insert(_ term: [UInt8]) -> Int { term.withView { terms.insert($0) } }
 
     /// The positions ascend.
     func add(term: Int, document: Int, field: Int, positions: some Collection<Int>) {
@@ -177,7 +213,7 @@ final class InvertedIndex {
 
     private func beginPosting(term: Int, document: Int, field: Int, count: Int) {
         postingCount += 1
-        let offset = exchange(&latest[term], with: postings.count)
+        let offset = exchange(&terms[valueOf: term], with: postings.count)
         append(varint: offset < 0 ? 0 : postings.count - offset)
         append(varint: document)
         append(varint: field)
@@ -185,7 +221,6 @@ final class InvertedIndex {
     }
 
     private func append(varint number: Int) {
-        postings.makeRoom(for: 10)
         var rest = number
         while rest >= 128 {
             postings.append(UInt8(rest & 127 | 128))
@@ -197,22 +232,20 @@ final class InvertedIndex {
     /// Includes the postings of removed documents.
     @inline(always)
     func forEachPosting(of term: Int, _ body: (Posting) -> Void) {
-        postings.withView { postings in
-            var offset = latest[term]
-            while offset >= 0 {
-                var reader = ByteReader(postings.dropFirst(offset))
-                let distance = Int(reader.varint())
-                let document = Int(reader.varint())
-                let field = Int(reader.varint())
-                let count = Int(reader.varint())
-                body(Posting(document: document, field: field, count: count, positions: reader))
-                offset = distance == 0 ? -1 : offset - distance
-            }
+        var offset = terms[valueOf: term]
+        while offset >= 0 {
+            var reader = PostingReader(at: postings.view.dropFirst(offset).start)
+            let distance = reader.next()
+            let document = reader.next()
+            let field = reader.next()
+            let count = reader.next()
+            body(Posting(document: document, field: field, count: count, positions: reader))
+            offset = distance == 0 ? -1 : offset - distance
         }
     }
 
     func forEachTerm(matching pattern: TermPattern, _ body: (Int) -> Void) {
         if case .exact(let term) = pattern { return term.withView(terms.number(of:)).map(body) ?? () }
-        terms.forEachTerm(beginningWith: pattern.literalPrefix) { if pattern.matches($1) { body($0) } }
+        pattern.literalPrefix.withView { terms.forEachTerm(beginningWith: $0) { if pattern.matches($1) { body($0) } } }
     }
 }

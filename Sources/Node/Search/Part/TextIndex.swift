@@ -6,17 +6,44 @@ struct TextTotals {
     var length = 0.0
 }
 
-final class TextIndex {
-    let words: InvertedIndex
-    /// A stem has no postings of its own, but a chain of the words that were reduced to it.
-    private let stems: TermTable
-    private var latestWordOfStem: [UInt32] = []
-    private var previousWordOfStem: [UInt32] = []
-    /// For each document, the weights of all its words, and those of its most frequent word in any field.
-    private(set) var lengths: [Float] = []
-    private(set) var topFrequencies: [Float] = []
+/// The weights of all words of a document, and those of its most frequent word in any field.
+struct TextSize {
+    let length: Float
+    let topFrequency: Float
+}
 
-    private static var chainEnd: UInt32 { .max }
+final class TextIndex {
+    /// What is searched for a pattern.
+    struct Lookup {
+        enum Kind { case word, stem, prefix }
+
+        let kind: Kind
+        private let start: UnsafePointer<UInt8>
+        private let count: Int
+
+        init(kind: Kind, text: ByteView) {
+            self.kind = kind
+            start = text.start
+            count = text.count
+        }
+
+        var text: ByteView { ByteView(start: start, count: count) }
+
+        static func parts(of pattern: TermPattern) -> (kind: Kind, text: [UInt8]) {
+            switch pattern {
+            case .exact(let word): (.word, word)
+            case .inflections(let stem): (.stem, stem)
+            case .glob, .fuzzy: (.prefix, pattern.literalPrefix)
+            }
+        }
+    }
+
+    let words: InvertedIndex
+    /// A stem has no postings of its own. Its value is the latest in a chain of the words that were reduced to it.
+    private let stems: TermTable
+    private var previousWordOfStem = FlatArray<Int32>()
+    private var sizes = FlatArray<TextSize>()
+
     /// A word is in one chain, so its stem in another language is indexed as a word that begins with this byte.
     private static var foreignMark: UInt8 { 0xFF }
     /// Keeps phrases, and words within a slop, from spanning two values of a field. Only phrases cannot span two fields.
@@ -28,16 +55,18 @@ final class TextIndex {
     }
 
     var footprintBytes: Int {
-        words.footprintBytes + stems.footprintBytes + latestWordOfStem.footprintBytes
-            + previousWordOfStem.footprintBytes + lengths.footprintBytes + topFrequencies.footprintBytes
+        words.footprintBytes + stems.footprintBytes + previousWordOfStem.footprintBytes + sizes.footprintBytes
     }
+
+    var documentCount: Int { sizes.count }
+
+    func size(of document: Int) -> TextSize { sizes[document] }
 
     /// Fills an empty index.
     func copy(_ other: TextIndex, _ numbers: Renumbering) {
-        lengths = numbers.kept.map { other.lengths[$0] }
-        topFrequencies = numbers.kept.map { other.topFrequencies[$0] }
+        for former in numbers.kept { sizes.append(other.sizes[former]) }
         let wordNumbers = words.copy(other.words, numbers)
-        previousWordOfStem = Array(repeating: Self.chainEnd, count: words.terms.count)
+        previousWordOfStem.extend(to: words.terms.count, with: -1)
         for stem in 0..<other.stems.count {
             other.forEachWord(ofStem: stem) { former in
                 if let word = wordNumbers[former] { other.stems.withTerm(stem) { link(word, toStem: $0) } }
@@ -47,7 +76,7 @@ final class TextIndex {
 
     func totals(of documents: DocumentSet) -> TextTotals {
         var totals = TextTotals(documentCount: documents.count)
-        documents.forEach { totals.length += Double(lengths[$0]) }
+        documents.forEach { totals.length += Double(sizes[$0].length) }
         return totals
     }
 
@@ -82,20 +111,18 @@ final class TextIndex {
             var rest = occurrences[...]
             while let word = rest.first?.word {
                 let run = rest.prefix { $0.word == word }
-                words.add(term: word, document: lengths.count, field: field, positions: run.lazy.map { $0.position })
+                words.add(term: word, document: sizes.count, field: field, positions: run.lazy.map { $0.position })
                 topFrequency = max(topFrequency, weight * Double(run.count))
                 rest = rest.dropFirst(run.count)
             }
         }
-        lengths.append(min(Float(length), .greatestFiniteMagnitude))
-        topFrequencies.append(Float(topFrequency))
+        sizes.append(TextSize(length: min(Float(length), .greatestFiniteMagnitude), topFrequency: Float(topFrequency)))
     }
 
     private func number(of word: [UInt8], _ stemmer: Stemmer) -> Int {
         let number = words.insert(word)
         guard number == previousWordOfStem.count else { return number }
-        previousWordOfStem.makeRoom(for: 1)
-        previousWordOfStem.append(Self.chainEnd)
+        previousWordOfStem.append(-1)
         let stem = word.first == Self.foreignMark ? Array(word.dropFirst()) : stemmer.stem(of: word)
         if stem != word { stem.withView { link(number, toStem: $0) } }
         return number
@@ -103,34 +130,35 @@ final class TextIndex {
 
     private func link(_ word: Int, toStem stem: ByteView) {
         let number = stems.insert(stem)
-        if number == latestWordOfStem.count { latestWordOfStem.append(Self.chainEnd) }
-        previousWordOfStem[word] = exchange(&latestWordOfStem[number], with: UInt32(word))
+        previousWordOfStem[word] = Int32(exchange(&stems[valueOf: number], with: word))
+    }
+
+    func prefetch(_ lookup: Lookup) {
+        if lookup.kind == .word { words.terms.prefetch(lookup.text) }
+        if lookup.kind == .stem { stems.prefetch(lookup.text) }
     }
 
     /// Visits the numbers of the words that a pattern stands for.
-    private func forEachWord(matching pattern: TermPattern, _ body: (Int) -> Void) {
-        if case .exact = pattern { return words.forEachTerm(matching: pattern, body) }
-        guard case .inflections(let stem) = pattern else {
-            return words.forEachTerm(matching: pattern) { word in
-                if words.terms.withTerm(word, { $0.raw.first != Self.foreignMark }) { body(word) }
+    @inline(always)
+    func forEachWord(_ lookup: Lookup, pattern: @autoclosure () -> TermPattern, _ body: (Int) -> Void) {
+        switch lookup.kind {
+        case .word: if let word = words.terms.number(of: lookup.text) { body(word) }
+        case .stem: if let stem = stems.number(of: lookup.text) { forEachWord(ofStem: stem, body) }
+        case .prefix:
+            let pattern = pattern()
+            words.terms.forEachTerm(beginningWith: lookup.text) { word, text in
+                if text.raw.first != TextIndex.foreignMark, pattern.matches(text) { body(word) }
             }
         }
-        if let number = stem.withView(stems.number(of:)) { forEachWord(ofStem: number, body) }
     }
 
-    private func forEachWord(ofStem stem: Int, _ body: (Int) -> Void) {
-        var word = latestWordOfStem[stem]
-        while word != Self.chainEnd {
-            body(Int(word))
-            word = previousWordOfStem[Int(word)]
-        }
-    }
-
-    /// Includes the postings of removed documents.
     @inline(always)
-    func forEachPosting(of term: TextTerm, _ body: (Posting) -> Void) {
-        forEachWord(matching: term.pattern) { word in
-            words.forEachPosting(of: word) { if term.isInField[$0.field] { body($0) } }
+    private func forEachWord(ofStem stem: Int, _ body: (Int) -> Void) {
+        var word = stems[valueOf: stem]
+        while word >= 0 {
+            let previous = Int(previousWordOfStem[word])
+            body(word)
+            word = previous
         }
     }
 }

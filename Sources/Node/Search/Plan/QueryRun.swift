@@ -24,6 +24,22 @@ public final class QueryRun {
     private let scores: Scores?
     /// Whether `countTerms` has to see every part before `search` sees the first.
     public let needsTermCounts: Bool
+    /// Whether `countTerms` also learns where the best matches are, so that `nextPartition` directs the search.
+    public let ranksPartitions: Bool
+    private var outlook = Outlook()
+    /// Of the partitions that have matches, or may have. The best is last once they are ranked.
+    private var outlooks: [Outlook] = []
+    private var isRanked = false
+
+    /// What the first pass has found in a partition.
+    private struct Outlook {
+        var partition = 0
+        var matchCount = 0
+        /// One for each part.
+        var shares: [Range<Int>] = []
+        /// Infinite if it is not known.
+        var bestScore = 0.0
+    }
 
     /// This many rows are made in one slice, whatever their size.
     private static var rowsPerSliceMin: Int { 16 }
@@ -40,22 +56,72 @@ public final class QueryRun {
         pipeline = Pipeline(steps, bytesMax: bytesMax)
         sorter = pipeline.firstSorter
         needsTermCounts = scores != nil && !plan.query.terms.isEmpty && sorter?.countMax != 0
+        let isByScore =
+            sorter.map { $0.keys[0].isDescending && plan.layout.origins[$0.keys[0].slot] == .score } ?? false
+        ranksPartitions = needsTermCounts && isByScore && plan.query.vectors.isEmpty
     }
 
-    public func countTerms(in slice: PartSlice) { scores?.statistics.add(slice, for: plan.query.terms) }
+    /// Nil for a slice without documents.
+    private func begin(_ slice: PartSlice) -> RowSource? {
+        let documents = slice.documents
+        if documents.isEmpty { return nil }
+        if source == nil {
+            source = RowSource(plan.layout, Matcher(slice.part, plan.query), scores, bytesMax: pipeline.bytesMax)
+        }
+        source?.matcher.begin(slice.part, among: documents)
+        return source
+    }
+
+    public func countTerms(in slice: PartSlice) {
+        guard let scores, let matcher = begin(slice)?.matcher else { return }
+        scores.statistics.add(slice, matcher)
+        guard ranksPartitions else { return }
+        guard scores.canKeepShares else {
+            outlook.bestScore = .infinity
+            return
+        }
+        guard case let matches = matcher.matches(distanceMax: .infinity), !matches.isEmpty else { return }
+        outlook.matchCount += matches.count
+        if let shares = scores.keepShares(of: matches, matcher) {
+            outlook.shares.append(shares)
+        } else {
+            outlook.bestScore = .infinity
+        }
+    }
+
+    /// Call after `countTerms` has seen the last part of a partition.
+    public func endCounting(partition: Int) {
+        guard outlook.matchCount > 0 || outlook.bestScore > 0 else { return }
+        outlook.partition = partition
+        outlooks.append(exchange(&outlook, with: Outlook()))
+    }
+
+    /// The partition to search next; nil once no other had a match that would enter the page. The matches of those that
+    /// are left out count as the first pass saw them.
+    public func nextPartition() -> Int? {
+        guard let scores, let sorter else { return nil }
+        if !exchange(&isRanked, with: true) {
+            for index in outlooks.indices {
+                let known = outlooks[index].bestScore
+                outlooks[index].bestScore = outlooks[index].shares.reduce(known) {
+                    max($0, scores.bestScore(among: $1))
+                }
+            }
+            outlooks = outlooks.sortedInline { $0.bestScore < $1.bestScore }
+        }
+        let scoreMin = sorter.last?.values[sorter.keys[0].slot]?.number ?? -.infinity
+        if let next = outlooks.last, next.bestScore >= scoreMin { return outlooks.removeLast().partition }
+        while let skipped = outlooks.popLast() { matchCount += skipped.matchCount }
+        return nil
+    }
 
     /// Returns the position up to which it has searched. `postpones` gets the documents that are about to be loaded, and
     /// ends the search before it has begun if it returns true.
     public func search(_ slice: PartSlice, loader: some DocumentLoader, postpones: ([Int]) -> Bool)
         throws(SearchError) -> Int
     {
-        let documents = slice.documents
-        if documents.isEmpty { return slice.end }
-        if source == nil {
-            source = RowSource(plan.layout, Matcher(slice.part, plan.query), scores, bytesMax: pipeline.bytesMax)
-        }
-        guard let source else { return slice.end }
-        let matches = source.matcher.matches(in: slice.part, among: documents, distanceMax: distanceMax)
+        guard let source = begin(slice) else { return slice.end }
+        let matches = source.matcher.matches(distanceMax: distanceMax)
         if matches.isEmpty { return slice.end }
         var contenders: [Int] = []
         if sorter?.countMax != 0 {
@@ -232,13 +298,12 @@ private final class RowSource {
     /// The matches whose order is negative, and those at zero unless their keys follow `lastKey`.
     @inline(always)
     private func select(_ matches: DocumentSet, _ lastKey: [UInt8]?, order: (Int) -> Int) -> [Int] {
-        let keys = matcher.part.keys
-        let keyOfDocument = matcher.part.keyOfDocument
+        let part = matcher.part
         var found: [Int] = []
         matches.forEach { document in
             let order = order(document)
             if order > 0 { return }
-            if order == 0, let lastKey, keys.isTerm(Int(keyOfDocument[document]), after: lastKey) { return }
+            if order == 0, let lastKey, part.withKey(of: document, { key in lastKey.withView { $0 < key } }) { return }
             found.append(document)
         }
         return found

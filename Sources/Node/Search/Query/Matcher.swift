@@ -3,20 +3,33 @@ import A2Base
 
 final class Matcher {
     private(set) var part: IndexPart
+    private var documents = DocumentSet()
     let query: Query
+    let hits: TermHits
     /// For each vector of the query, the distances that have been computed, by document; otherwise NaN.
     private(set) var distances: [[Double]]
 
     init(_ part: IndexPart, _ query: Query) {
         self.part = part
         self.query = query
+        hits = TermHits(query.terms, part.schema)
         distances = query.vectors.map { _ in [] }
     }
 
-    /// The part has at least one document. For KNN, all that have a vector match: the nearest are chosen across the parts.
-    /// Those that are farther than `distanceMax` cannot be among them.
-    func matches(in part: IndexPart, among documents: DocumentSet, distanceMax: Double) -> DocumentSet {
+    /// Turns to the documents of another part. There is at least one.
+    func begin(_ part: IndexPart, among documents: DocumentSet) {
+        hits.begin(part)
         self.part = part
+        self.documents = documents
+    }
+
+    /// The places in `hits`. Valid until the next call.
+    @inline(always)
+    func places(ofTerm term: Int) -> Range<Int> { hits.places(of: term, in: part, among: documents) }
+
+    /// For KNN, all that have a vector match: the nearest are chosen across the parts.
+    /// Those that are farther than `distanceMax` cannot be among them.
+    func matches(distanceMax: Double) -> DocumentSet {
         for vector in distances.indices { distances[vector].removeAll(keepingCapacity: true) }
         let found = matches(of: query.root, among: documents)
         guard let nearest = query.nearest else { return found }
@@ -32,9 +45,12 @@ final class Matcher {
             // A range of vectors yields its distances.
             if !query.vectors.isEmpty { _ = matches(of: inner, among: candidates) }
             return candidates
-        case .term(let term): part.text.forEachPosting(of: query.terms[term]) { found.insert($0.document) }
+        case .term, .anyOf:
+            addMatches(of: node, among: candidates, to: &found)
+            return found
         case .tags(let field, let patterns):
             let tags = part.fields[field].tags
+            found.makeRoom(capacity: part.numberCount)
             for pattern in patterns {
                 tags.forEachTerm(matching: pattern) { tags.forEachPosting(of: $0) { found.insert($0.document) } }
             }
@@ -52,12 +68,24 @@ final class Matcher {
             found = candidates
             for node in nodes where !found.isEmpty { found = matches(of: node, among: found) }
             return proximity.isRestricted ? documents(in: found, having: nodes, within: proximity) : found
-        case .anyOf(let nodes): for node in nodes { found.formUnion(matches(of: node, among: candidates)) }
         case .not(let inner): return candidates.subtracting(matches(of: inner, among: candidates))
         case .weighted(let inner, _): return matches(of: inner, among: candidates)
         }
         found.formIntersection(candidates)
         return found
+    }
+
+    /// A word stands for several terms, and these share one set.
+    private func addMatches(of node: QueryNode, among candidates: DocumentSet, to found: inout DocumentSet) {
+        switch node {
+        case .term(let term):
+            for place in places(ofTerm: term) where candidates.contains(hits[place].document) {
+                found.makeRoom(capacity: part.numberCount)
+                found.insert(hits[place].document)
+            }
+        case .anyOf(let nodes): for node in nodes { addMatches(of: node, among: candidates, to: &found) }
+        default: found.formUnion(matches(of: node, among: candidates))
+        }
     }
 
     /// The first evaluation of a node has the most candidates. Those for the scores repeat it with fewer.
@@ -94,7 +122,7 @@ final class Matcher {
     private func addPositions(of node: QueryNode, among candidates: DocumentSet, to positions: inout [Int: [Int]]) {
         switch node {
         case .term(let term):
-            part.text.forEachPosting(of: query.terms[term]) { posting in
+            hits.forEachPosting(of: term, in: part) { posting in
                 guard candidates.contains(posting.document) else { return }
                 posting.forEachPosition { positions[posting.document, default: []].append($0) }
             }

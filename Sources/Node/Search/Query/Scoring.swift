@@ -1,4 +1,5 @@
 /// Relevance. Only words score, and `*` scores 1: a tag or a range decides whether a document matches, not how well.
+import A2Base
 import A2CIntrinsics
 
 enum Scorer: String {
@@ -21,17 +22,12 @@ struct TermStatistics {
 
     init(for query: Query) { frequencies = query.terms.map { _ in 0 } }
 
-    mutating func add(_ slice: PartSlice, for terms: [TextTerm]) {
+    /// The matcher has begun this slice.
+    mutating func add(_ slice: PartSlice, _ matcher: Matcher) {
         let totals = slice.totals
         documentCount += totals.documentCount
         totalLength += totals.length
-        for index in terms.indices {
-            var found = DocumentSet()
-            slice.part.text.forEachPosting(of: terms[index]) { found.insert($0.document) }
-            if found.isEmpty { continue }
-            found.formIntersection(slice.documents)
-            frequencies[index] += found.count
-        }
+        for term in frequencies.indices { frequencies[term] += matcher.places(ofTerm: term).count }
     }
 
     /// Documents may have arrived since they were counted, so a count may be zero.
@@ -45,12 +41,12 @@ struct TermStatistics {
         }
     }
 
-    fileprivate func prominence(frequency: Double, in document: Int, of text: TextIndex, _ scorer: Scorer) -> Double {
-        if scorer == .tfidf { return frequency / Double(text.topFrequencies[document]) }
+    fileprivate func prominence(frequency: Double, in text: TextSize, _ scorer: Scorer) -> Double {
+        if scorer == .tfidf { return frequency / Double(text.topFrequency) }
         if scorer == .legacyBM25 {
             return frequency / (frequency + Self.saturation * (1 + totalLength / Double(max(documentCount, 1))) / 2)
         }
-        let relativeLength = totalLength > 0 ? Double(text.lengths[document]) * Double(documentCount) / totalLength : 1
+        let relativeLength = totalLength > 0 ? Double(text.length) * Double(documentCount) / totalLength : 1
         let damping = Self.saturation * (1 - Self.lengthInfluence + Self.lengthInfluence * relativeLength)
         return frequency * (Self.saturation + 1) / (frequency + damping)
     }
@@ -68,37 +64,78 @@ extension QueryNode {
 }
 
 /// The scores of one part's matches at a time.
+///
+/// While the terms are counted it can also keep what each score depends on. A query then knows the best score of every
+/// partition before its second pass, and visits only those that may reach its page.
 final class Scores {
+    /// What one node of the query adds to the score of a document.
+    private struct Share {
+        let document: Int32
+        /// Negative for `*`.
+        let term: Int32
+        let weight: Double
+        let frequency: Double
+        let size: TextSize
+    }
+
     private let scorer: Scorer
+    private let termCount: Int
     var statistics: TermStatistics
-    private let fieldWeights: [Double]
-    private var sums: [Double] = []
-    /// Zero between two terms.
-    private var frequencies: [Double] = []
-    /// The documents whose frequencies are not zero.
-    private var counted: [Int] = []
+    /// Of each term, once all parts are counted.
+    private var rarities = FlatArray<Double>()
+    private var sums = FlatArray<Double>()
+    private var kept = FlatArray<Share>()
+    private var isKeeping = false
+
+    /// Bounds the memory of a query, and the time to rank its partitions.
+    private static var keptCountMax: Int { workLimit(1 << 16, small: 8) }
 
     init(for plan: QueryPlan) {
         scorer = plan.scorer
+        termCount = plan.query.terms.count
         statistics = TermStatistics(for: plan.query)
-        fieldWeights = plan.layout.schema.fields.map { $0.textWeight ?? 1 }
+    }
+
+    var canKeepShares: Bool { kept.count < Self.keptCountMax }
+
+    /// Returns the places of the shares, for `bestScore`; nil if they do not tell the scores.
+    func keepShares(of matches: DocumentSet, _ matcher: Matcher) -> Range<Int>? {
+        guard matcher.part.schema.scoreField == nil else { return nil }
+        let start = kept.count
+        isKeeping = true
+        addShares(of: matches, matcher)
+        isKeeping = false
+        return canKeepShares ? start..<kept.count : nil
+    }
+
+    /// It adds in the same order as `compute`, so the result has the same bits.
+    func bestScore(among places: Range<Int>) -> Double {
+        prepareRarities()
+        for place in places { sums[Int(kept[place].document)] = 0 }
+        for place in places { add(kept[place]) }
+        return places.reduce(0) { max($0, self[Int(kept[$1].document)]) }
+    }
+
+    private func prepareRarities() {
+        while rarities.count < termCount { rarities.append(statistics.rarity(of: rarities.count, scorer)) }
     }
 
     func compute(for matches: DocumentSet, _ matcher: Matcher) {
-        if sums.count < matcher.part.numberCount {
-            sums = Array(repeating: 0, count: matcher.part.numberCount)
-            frequencies = sums
-        }
+        prepareRarities()
+        addShares(of: matches, matcher)
+        if matcher.part.schema.scoreField != nil { matches.forEach { sums[$0] *= matcher.part.score(of: $0) } }
+    }
+
+    private func addShares(of matches: DocumentSet, _ matcher: Matcher) {
+        sums.extend(to: matcher.part.numberCount, with: 0)
         matches.forEach { sums[$0] = 0 }
-        let hasOwnScores = matcher.part.schema.scoreField != nil
-        let weight = hasOwnScores ? 1 : matcher.part.schema.score
+        let weight = matcher.part.schema.scoreField != nil ? 1 : matcher.part.schema.score
         // The matches are those of the root, so it need not be evaluated again.
         if case .allOf(let nodes, _) = matcher.query.root {
             for node in nodes { add(node, for: matches, weight: weight, matcher) }
         } else {
             add(matcher.query.root, for: matches, weight: weight, matcher)
         }
-        if hasOwnScores { matches.forEach { sums[$0] *= matcher.part.score(of: $0) } }
     }
 
     /// Extreme weights must not make a score that cannot be ordered.
@@ -107,7 +144,9 @@ final class Scores {
     /// Adds the node's share to those of the candidates that it matches.
     private func add(_ node: QueryNode, for candidates: DocumentSet, weight: Double, _ matcher: Matcher) {
         switch node {
-        case .everything: candidates.forEach { sums[$0] += weight }
+        case .everything:
+            let size = TextSize(length: 0, topFrequency: 0)
+            candidates.forEach { note(Share(document: Int32($0), term: -1, weight: weight, frequency: 0, size: size)) }
         case .term(let term): add(term: term, for: candidates, weight: weight, matcher)
         case .allOf(let nodes, _):
             guard node.canScore else { return }
@@ -121,18 +160,28 @@ final class Scores {
     }
 
     private func add(term: Int, for candidates: DocumentSet, weight: Double, _ matcher: Matcher) {
-        let text = matcher.part.text
-        text.forEachPosting(of: matcher.query.terms[term]) { posting in
-            guard candidates.contains(posting.document), fieldWeights[posting.field] > 0 else { return }
-            if frequencies[posting.document] == 0 { counted.append(posting.document) }
-            frequencies[posting.document] += Double(posting.count) * fieldWeights[posting.field]
+        for place in matcher.places(ofTerm: term) {
+            guard case let hit = matcher.hits[place], hit.frequency > 0, candidates.contains(hit.document) else {
+                continue
+            }
+            note(
+                Share(
+                    document: Int32(hit.document), term: Int32(term), weight: weight, frequency: hit.frequency,
+                    size: matcher.part.text.size(of: hit.document)))
         }
-        if counted.isEmpty { return }
-        let factor = weight * statistics.rarity(of: term, scorer)
-        while let document = counted.popLast() {
-            sums[document] +=
-                factor * statistics.prominence(frequency: frequencies[document], in: document, of: text, scorer)
-            frequencies[document] = 0
-        }
+    }
+
+    @inline(always)
+    private func note(_ share: Share) {
+        if !isKeeping { add(share) } else if canKeepShares { kept.append(share) }
+    }
+
+    @inline(always)
+    private func add(_ share: Share) {
+        sums[Int(share.document)] +=
+            share.term < 0
+            ? share.weight
+            : share.weight * rarities[Int(share.term)]
+                * statistics.prominence(frequency: share.frequency, in: share.size, scorer)
     }
 }
