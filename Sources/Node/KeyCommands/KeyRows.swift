@@ -6,5 +6,6 @@ public let keyRows: [[Command]] = [
     counterCommands, lcsCommands, bitmapCommands, bitfieldCommands, hyperLogLogCommands, keyCommands, sortCommands,
     expiryCommands, payloadCommands, migrateCommands, scanCommands, walkCommands, transactionCommands, scriptCommands,
     functionCommands, quotaCommands, spendingCommands, documentCommands, documentReadingCommands, documentEditCommands,
-    indexCommands, queryCommands, connectionCommands, clientCommands, tokenCommands, versionCommands,
+    indexCommands, queryCommands, dictionaryCommands, connectionCommands, clientCommands, tokenCommands,
+    versionCommands,
 ]

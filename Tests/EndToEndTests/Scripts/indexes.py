@@ -23,6 +23,7 @@ def is_complete(node):
         ("FT.SEARCH i", "@g:{1}=>[KNN 2 @v $b AS d]", *"RETURN 1 d DIALECT 2 PARAMS 2 b".split(), struct.pack("<f", 3.5)):
             [2, key(3), [b"d", b"0.25"], key(5), [b"d", b"2.25"]],
         ("FT.AGGREGATE i * GROUPBY 1 @g REDUCE SUM 1 @n AS s SORTBY 1 @s",): [2, [b"g", b"0", b"s", b"870"], [b"g", b"1", b"s", b"900"]],
+        ("FT.SPELLCHECK i evem|odd",): [[b"TERM", b"evem", [[b"0.5", b"even"]]]],
     }
     for request, answer in expected.items():
         reply = node.call(*request)

@@ -282,7 +282,7 @@ extension NodeHarness {
     func declined() {
         let requests = [
             "HIGHLIGHT": "FT.SEARCH i a HIGHLIGHT", "DISMAX": "FT.SEARCH i a SCORER DISMAX",
-            "DIALECT 3": "FT.SEARCH i a DIALECT 3", "HLL": "FT.AGGREGATE i * GROUPBY 0 REDUCE HLL 1 n",
+            "EXPANDER": "FT.SEARCH i a EXPANDER x", "HLL": "FT.AGGREGATE i * GROUPBY 0 REDUCE HLL 1 n",
             "matched_terms": "FT.AGGREGATE i * APPLY matched_terms() AS x",
             "PHONETIC": "FT.CREATE j SCHEMA a TEXT PHONETIC dm:en",
             "GEOSHAPE": "FT.CREATE j SCHEMA a GEOSHAPE", "SVS-VAMANA": "FT.CREATE j SCHEMA a VECTOR SVS-VAMANA 0",
@@ -298,7 +298,9 @@ extension NodeHarness {
         for piece in ["(", "-", "~", "@t:", "x ", "x* ", "@n:[1 2]"] {
             for dialect in ["1", "2"] {
                 let query = String(repeating: piece, count: 20000) + "x"
-                #expect(harness("FT.SEARCH", "i", query, "DIALECT", dialect).hasPrefix("-ERR the query"), "\(piece)")
+                // Dialect 2 allows no field inside a field.
+                let error = piece == "@t:" && dialect == "2" ? "-Syntax error at offset 3" : "-ERR the query"
+                #expect(harness("FT.SEARCH", "i", query, "DIALECT", dialect).hasPrefix(error), "\(piece)")
             }
         }
         for piece in ["(", "!", "-", "1+", "1^", "abs("] {

@@ -72,6 +72,87 @@ import Testing
     }
 
     @Test(
+        "A page of the best matches is the start of all, although most partitions are searched only once",
+        arguments: ["w1", "w1 w2", "w3|w4 ~w5", "w1*", "(w2)=>{$weight:3}|* -w6", "\"w1 w2\""])
+    func ranking(query: String) {
+        var random = SeededRandom(seed: 1)
+        _ = harness.line("FT.CREATE i SCHEMA t TEXT")
+        for number in 0..<400 {
+            let text = (0...random.below(12)).map { _ in "w\(random.below(1 + random.below(14)))" }
+            _ = harness("HSET", "d\(number)", "t", text.joined(separator: " "))
+        }
+        let all = harness.hits(query, "WITHSCORES", "DIALECT", "2", "LIMIT", "0", "400").split(separator: " ")
+        let page = harness.hits(query, "WITHSCORES", "DIALECT", "2", "LIMIT", "0", "3").split(separator: " ")
+        #expect(all.count > 7 && page == Array(all.prefix(7)))
+    }
+
+    @Test("A page is full although its best match is deleted between the passes") func deletedBest() {
+        _ = harness.line("FT.CREATE i SCHEMA t TEXT")
+        _ = harness("HSET", "second", "t", "word other")
+        for sliceCount in [100, 200, 256] {
+            _ = harness("HSET", "best", "t", "word")
+            var left = sliceCount
+            let reply = harness.run("FT.SEARCH i word NOCONTENT LIMIT 0 1".utf8.split(separator: 32).map(Array.init)) {
+                left -= 1
+                if left == 0 { _ = harness.line("DEL best") }
+            }
+            #expect(String(decoding: reply, as: UTF8.self) == "*2\r\n:1\r\n$6\r\nsecond\r\n")
+        }
+    }
+
+    @Test("A prefix finds the words that a copy has sorted, and those added since") func prefixes() {
+        _ = harness.line("FT.CREATE i SCHEMA t TEXT")
+        for number in 0..<600 {
+            _ = harness("HSET", "{a}\(number)", "t", "w\(number * 7 % 600)")
+            if number % 50 == 0 { _ = harness.hits("*") }
+        }
+        for (prefix, count) in [("w1", 111), ("w59", 11), ("w599", 1), ("w", 600), ("v", 0), ("x", 0), ("w60", 1)] {
+            #expect(harness.hits(prefix + "*", "LIMIT", "0", "0") == ":\(count)")
+        }
+    }
+
+    @Test("FT.SPELLCHECK suggests the words of live documents and of dictionaries") func spelling() {
+        func check(_ line: String) -> String {
+            words(["FT.SPELLCHECK", "i"] + line.split(separator: " ").map(String.init))
+        }
+        _ = harness.line("FT.CREATE i SCHEMA t TEXT u TEXT")
+        for line in ["a t cart", "b t Cart u card", "c t care", "d u other"] { _ = harness.line("HSET " + line) }
+        _ = harness.hits("*")
+        _ = harness.line("HSET c t nothing")
+        #expect(check("carx|other") == "TERM carx 0.5 cart 0.25 card")
+        #expect(check("@u:cart") == "TERM cart 0.25 card")
+        #expect(check("cxrx") == "TERM cxrx" && check("cxrx DISTANCE 2") == "TERM cxrx 0.5 cart 0.25 card")
+        #expect(check("carx TERMS INCLUDE d") == "-Dict does not exist: d")
+        #expect(harness.line("FT.DICTADD d Carp cart carp gone") == ":3" && harness.line("FT.DICTDEL d gone x") == ":1")
+        #expect(words(["FT.DICTDUMP", "d"]) == "carp cart")
+        #expect(check("carx TERMS INCLUDE d") == "TERM carx 0.5 cart 0.25 card 0 carp")
+        #expect(check("carp TERMS EXCLUDE d") == "" && check("carx DISTANCE 5").hasPrefix("-bad distance"))
+        #expect(harness("FT.DICTADD", "d", "a", String(repeating: "b", count: 257)).hasPrefix("-ERR all dictionaries"))
+        #expect(harness.line("FT.DICTDEL d carp cart a") == ":2" && harness.line("FT.DICTDUMP d") == "*0")
+    }
+
+    @Test("FT.MGET and FT.DEL reach only the documents of the index") func documents() {
+        _ = harness.line("FT.CREATE i PREFIX 1 d FILTER @n>0 SCHEMA n NUMERIC")
+        for line in ["HSET d1 n 1", "HSET d0 n 0", "HSET e n 1", "SET ds 1"] { _ = harness.line(line) }
+        #expect(harness("FT.MGET", "i", "d0", "d1", "e", "ds") == "*4 $-1 *2 $1 n $1 1 $-1 $-1")
+        #expect(["d0", "d1", "e", "ds", "d1"].map { harness("FT.DEL", "i", $0) } == [":0", ":1", ":0", ":0", ":0"])
+        #expect(harness.line("DBSIZE") == ":3")
+    }
+
+    @Test("From dialect 3 on, a path yields all its matches; and fields do not nest") func dialects() {
+        func search(_ line: String) -> String {
+            words(["FT.SEARCH", "i"] + line.split(separator: " ").map(String.init))
+        }
+        _ = harness.line("FT.CREATE i ON JSON SCHEMA $.a[*] AS a TAG $.t AS t TEXT")
+        _ = harness("JSON.SET", "d", "$", #"{"a":["x","y"]}"#)
+        #expect(search("* RETURN 2 a t DIALECT 2") == ":1 d a x")
+        #expect(search("* RETURN 2 a t SORTBY a WITHSORTKEYS DIALECT 3") == #":1 d a ["x","y"]"#)
+        #expect(search("* DIALECT 4") == #":1 d [{"a":["x","y"]}]"#)
+        #expect(harness.line("FT.AGGREGATE i * DIALECT 3").contains("DIALECT 3"))
+        #expect(search("@t:(@a:{x}) DIALECT 2").hasPrefix("-Syntax") && search("(*)").hasPrefix("-Syntax"))
+    }
+
+    @Test(
         "Functions of APPLY",
         arguments: [
             ("substr('abcdef',1,-1)", "bcdef"), ("substr('abcdef',-2,1)", "e"), ("substr('abc',1e300,-1e300)", ""),

@@ -9,7 +9,7 @@ import A2NodeState
 
 /// In the order in which they are recreated.
 public enum SystemRecord: CaseIterable, Sendable {
-    case keyspaces, scripts, libraries, indexes, aliases, users, settings
+    case keyspaces, scripts, libraries, indexes, aliases, dictionaries, users, settings
 
     public enum Export: Sendable {
         /// An RDB file, and the stream of a Redis replica.
@@ -43,6 +43,8 @@ public enum SystemRecord: CaseIterable, Sendable {
         case flush(String)
         /// This command takes the name of one.
         case removal(String)
+        /// This command takes the arguments of the creation.
+        case inverse(String)
         /// The creation overwrites, or the name follows from the contents.
         case none
     }
@@ -83,6 +85,10 @@ public enum SystemRecord: CaseIterable, Sendable {
             Row(
                 key: system(IndexDirectory.key), exports: ofIndexes, replacement: .removal("FT.ALIASDEL"),
                 moduleDatabase: DerivedIndex.database, list: Self.aliases)
+        case .dictionaries:
+            Row(
+                key: system(IndexDirectory.key), exports: ofIndexes, replacement: .inverse("FT.DICTDEL"),
+                moduleDatabase: DerivedIndex.database, list: Self.dictionaryWords)
         case .users:
             Row(key: system(StoredUsers.key), exports: [.backup, .directory], replacement: .none, list: Self.users)
         case .settings:
@@ -126,6 +132,11 @@ public enum SystemRecord: CaseIterable, Sendable {
         case .flush(let command): [command.commandWords]
         case .removal(let command):
             (former ?? []).filter { !present.contains($0) }.map { command.commandWords + [$0.name] }
+        case .inverse(let command):
+            Set((former ?? []).map(\.creation)).subtracting(present.map(\.creation))
+                .map { command.commandWords + $0.dropFirst() }.sorted {
+                    $0.joined().lexicographicallyPrecedes($1.joined())
+                }
         case .none: []
         }
     }
@@ -159,6 +170,13 @@ public enum SystemRecord: CaseIterable, Sendable {
         let names = Set(indexFields(fields, of: .definition).map(\.name))
         return indexFields(fields, of: .alias).filter { names.contains($0.value) }.map {
             Entry($0.name, "FT.ALIASADD", [$0.name, $0.value])
+        }
+    }
+
+    /// One entry for each word, so that an undo restores those that a dictionary lacks.
+    private static func dictionaryWords(_ fields: [(name: [UInt8], value: [UInt8])]) -> [Entry] {
+        indexFields(fields, of: .dictionaryWord).compactMap { name, _ in
+            IndexDirectory.dictionaryWord(inField: name).map { Entry(name, "FT.DICTADD", [$0.dictionary, $0.word]) }
         }
     }
 

@@ -56,16 +56,19 @@ final class RowReading {
     fileprivate let paths: [DocumentPath?]
     /// FT.SEARCH passes numbers on with all their digits, and FT.AGGREGATE computes with them.
     fileprivate let keepsDigits: Bool
+    fileprivate let firstListedIdentifier: Int?
     fileprivate let memory: RequestMemory
 
-    init(_ layout: RowLayout, keepsDigits: Bool, _ schema: Schema, memory: RequestMemory) {
+    /// `format` is nil except for FT.SEARCH.
+    init(_ layout: RowLayout, format: QueryPlan.HitFormat?, _ schema: Schema, memory: RequestMemory) {
         keyType = schema.keyType
         identifiers = layout.identifiers
         paths = (keyType == .json ? identifiers : []).map { identifier in
             let isPath = identifier.first == UInt8(ascii: "$") || schema.fields.contains { $0.identifier == identifier }
             return isPath ? identifier.withView { try? DocumentPath($0) } : nil
         }
-        self.keepsDigits = keepsDigits
+        keepsDigits = format != nil
+        firstListedIdentifier = format?.firstListedIdentifier
         self.memory = memory
     }
 }
@@ -86,7 +89,19 @@ struct PartitionLoader: DocumentLoader {
         guard let document = document(key) else { return nil }
         guard reading.keyType == .json else { return document.field(reading.identifiers[identifier]).map(Value.text) }
         guard let path = reading.paths[identifier] else { return nil }
-        return try document.nodes(at: path, memory: reading.memory).first?.withValue(value(of:))
+        let nodes = try document.nodes(at: path, memory: reading.memory)
+        guard let first = nodes.first else { return nil }
+        return identifier >= reading.firstListedIdentifier ?? .max
+            ? .text(try text(ofArray: nodes)) : try first.withValue(value(of:))
+    }
+
+    private func text(ofArray nodes: [DocumentNode]) throws(SearchError) -> [UInt8] {
+        var array: [UInt8] = []
+        for node in nodes {
+            array += [UInt8(ascii: array.isEmpty ? "[" : ",")] + (try node.withValue(text(of:)))
+            if array.count > reading.memory.temporaryBytesMax { throw .tooLarge }
+        }
+        return array + [UInt8(ascii: "]")]
     }
 
     private func value(of packed: PackedValue) throws(SearchError) -> Value {
@@ -111,7 +126,9 @@ struct PartitionLoader: DocumentLoader {
     func allFields(of key: ByteView) throws(SearchError) -> [(name: [UInt8], value: [UInt8])] {
         guard let document = document(key) else { return [] }
         guard reading.keyType == .hash else {
-            return [([UInt8(ascii: "$")], try DocumentNode(document).withValue(text(of:)))]
+            let root = DocumentNode(document)
+            let whole = reading.firstListedIdentifier == nil ? try root.withValue(text(of:)) : try text(ofArray: [root])
+            return [([UInt8(ascii: "$")], whole)]
         }
         var fields: [(name: [UInt8], value: [UInt8])] = []
         document.forEach { field in field.withBytes { fields.append((field.name.array, $0.array)) } }

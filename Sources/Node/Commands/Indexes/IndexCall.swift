@@ -54,7 +54,10 @@ public final class IndexCall: Equatable {
     {
         var words = arguments.words
         words[1] = index?.bytes ?? []
-        if case .query = IndexTask.Kind(command) { words.insert(contentsOf: node.queryDefaults, at: 3) }
+        switch IndexTask.Kind(command) {
+        case .query, .spelling: words.insert(contentsOf: node.queryDefaults, at: 3)
+        case .census, .drop, .tagValues: break
+        }
         return words
     }
 

@@ -16,7 +16,7 @@ class IndexTask {
     }
 
     enum Kind {
-        case census, drop, tagValues
+        case census, drop, tagValues, spelling
         case query(aggregates: Bool)
 
         init(_ command: Command.Reference) {
@@ -24,6 +24,7 @@ class IndexTask {
                 switch ByteView(command.pointee.name) {
                 case ByteView("FT.INFO"): .census
                 case ByteView("FT.TAGVALS"): .tagValues
+                case ByteView("FT.SPELLCHECK"): .spelling
                 case ByteView("FT.DROPINDEX"): .drop
                 case let name: .query(aggregates: name == ByteView("FT.AGGREGATE"))
                 }
@@ -57,7 +58,7 @@ class IndexTask {
             // Libraries test for an index by these texts.
             switch kind {
             case .census: throw .fixed("Unknown index name")
-            case .drop, .tagValues: throw .fixed("Unknown Index name")
+            case .drop, .tagValues, .spelling: throw .fixed("Unknown Index name")
             case .query: throw .noIndex(arguments[1])
             }
         }
@@ -66,6 +67,7 @@ class IndexTask {
         case .census: CensusTask(index, setting)
         case .drop: try DropTask(arguments, index, setting)
         case .tagValues: try TagValuesTask(field: arguments[2], index, setting)
+        case .spelling: try SpellingTask(arguments, index, setting)
         case .query(let aggregates):
             try QueryTask(arguments, aggregates: aggregates, user: session.user.name, index, setting)
         }

@@ -145,7 +145,7 @@ final class PartitionIndex: DerivedIndex {
         if document.hasFieldDeadlines {
             document.forEach { field in deadline = [deadline, field.deadlineMilliseconds].compactMap(\.self).min() }
         }
-        guard let traits = traits(of: document, in: visit, reading) else {
+        guard let traits = reading.traits(of: document, in: visit) else {
             part.remove(name)
             // The filter may hold once a field has expired.
             if let deadline { part.insertOther(name, at: position, deadlineMilliseconds: deadline) }
@@ -157,31 +157,51 @@ final class PartitionIndex: DerivedIndex {
             stemmer: reading.stemmer)
         return ((try? matches.get()) ?? []).joined().reduce(0) { $0 + $1.byteCount }
     }
+}
+
+/// What the keys of one slice are read with.
+private struct Reading {
+    let index: SearchIndex
+    let stemmer: Stemmer
+    let memory: RequestMemory
+    private let ruleValues: RowReading?
+
+    init(_ index: SearchIndex, memory: RequestMemory) {
+        self.index = index
+        self.memory = memory
+        stemmer = Stemmer(language: index.schema.language)
+        ruleValues = index.rules.map { RowReading($0.layout, format: nil, index.schema, memory: memory) }
+    }
 
     /// Nil for a key that the options of the index exclude.
-    private func traits(of document: CollectionHandle, in visit: PartitionVisit, _ reading: Reading)
-        -> DocumentRules.Traits?
-    {
-        if let since = definition.sinceUnixMilliseconds {
+    func traits(of document: CollectionHandle, in visit: PartitionVisit) -> DocumentRules.Traits? {
+        if let since = index.sinceUnixMilliseconds {
             var isRecent = false
             document.forEach { isRecent = isRecent || document.stamp(of: $0).unixMilliseconds >= since }
             if !isRecent { return nil }
         }
-        guard let rules = definition.rules, let values = reading.ruleValues else { return DocumentRules.Traits() }
+        guard let rules = index.rules, let values = ruleValues else { return DocumentRules.Traits() }
         return rules.traits(of: document.key.name, PartitionLoader(visit: visit, reading: values))
     }
+}
 
-    /// What the keys of one slice are read with.
-    private struct Reading {
-        let stemmer: Stemmer
-        let memory: RequestMemory
-        let ruleValues: RowReading?
-
-        init(_ index: SearchIndex, memory: RequestMemory) {
-            self.memory = memory
-            stemmer = Stemmer(language: index.schema.language)
-            ruleValues = index.rules.map { RowReading($0.layout, keepsDigits: false, index.schema, memory: memory) }
-        }
+extension Invocation {
+    /// The fields of a key as a query returns them; nil unless it has a prefix and the type of the index, and passes its
+    /// options. It asks no part, so it does not wait for the index to be built.
+    public func fields(ofKey place: Int, in index: SearchIndex) throws(CommandError) -> [(
+        name: [UInt8], value: [UInt8]
+    )]? {
+        let key = key(place)
+        let visit = PartitionVisit(
+            partition: partitions[Slots.partition(of: key.name)], context: context, bucketsMax: 0)
+        let memory = RequestMemory(node)
+        let schema = index.schema
+        guard index.prefixes.contains(where: { key.name.raw.starts(with: $0) }), key.type == index.documentType,
+            let document = key.peekCollection(), Reading(index, memory: memory).traits(of: document, in: visit) != nil
+        else { return nil }
+        let loader = PartitionLoader(
+            visit: visit, reading: RowReading(RowLayout(schema), format: nil, schema, memory: memory))
+        return try searching { () throws(SearchError) in try loader.allFields(of: key.name) }
     }
 }
 

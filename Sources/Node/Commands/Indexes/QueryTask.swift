@@ -29,7 +29,7 @@ final class QueryTask: IndexTask {
         }
         let memory = RequestMemory(setting.node)
         run = QueryRun(plan, onlyCollects: setting.isPart, bytesMax: memory.temporaryBytesMax)
-        reading = RowReading(plan.layout, keepsDigits: plan.hitFormat != nil, index.schema, memory: memory)
+        reading = RowReading(plan.layout, format: plan.hitFormat, index.schema, memory: memory)
         self.user = user
         super.init(index, setting)
     }

@@ -1,4 +1,4 @@
-/// The definition of a search index, and the hash in which the cluster keeps all definitions and aliases.
+/// The definition of a search index, and the hash in which the cluster keeps all definitions, aliases and dictionaries.
 import A2Base
 import A2CRDT
 import A2JSON
@@ -122,6 +122,10 @@ public struct StoredIndexes {
             let name = Array(field.name.raw.dropFirst())
             field.withBytes { value in
                 switch field.name.raw.first.flatMap(IndexDirectory.FieldKind.init) {
+                case .dictionaryWord:
+                    if let (dictionary, word) = IndexDirectory.dictionaryWord(inField: name) {
+                        contents.dictionaries[dictionary, default: []].insert(word)
+                    }
                 case .alias: contents.aliases[name] = value.array
                 case .definition:
                     if let index = SearchIndex.reading(value, known: known), index.name == name {

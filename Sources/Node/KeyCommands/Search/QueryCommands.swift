@@ -45,6 +45,15 @@ let queryCommands: [Command] = [
         since: "8.0.0", group: "search", complexity: "O(N) for N documents.", tips: "nondeterministic_output_order",
         handler: walkIndex),
     Command(
+        name: "FT.MGET", arity: -3, flags: [.readOnly], keys: [KeySpec(2, -1, "RO ACCESS")],
+        arguments: "index key [key ...]",
+        summary: "Reads whole documents. A key that does not belong to the index yields null.", since: "8.0.0",
+        group: "search", complexity: "O(N) for N fields.", handler: getDocuments),
+    Command(
+        name: "FT.DEL", arity: -3, flags: [.write], keys: [KeySpec(2, 2, "RW DELETE")], arguments: "index key [DD]",
+        summary: "Deletes a key if it belongs to the index. As in Redis, DD is implied.", since: "8.0.0",
+        group: "search", complexity: "O(N) for N fields.", conflict: "merges like DEL", handler: deleteDocument),
+    Command(
         name: "FT.CURSOR", arity: -2, summary: "Groups the subcommands for the cursors of FT.AGGREGATE.",
         since: "8.0.0", group: "search", complexity: "See each subcommand.",
         subcommands: [
@@ -86,6 +95,39 @@ private func explain(_ call: inout Invocation) throws(CommandError) {
     }
     try index.requireAccess(by: call.session, call.command, call.arguments)
     call.reply.bulk(try index.explanation(of: call.arguments, on: call.node))
+}
+
+@Sendable
+private func getDocuments(_ call: inout Invocation) throws(CommandError) {
+    guard let index = call.node.indexes.index(call.arguments[1], for: call.session) else {
+        throw .fixed("Unknown Index name")
+    }
+    let memory = RequestMemory(call.node)
+    var documents: [[[UInt8]]?] = []
+    var bytes = 0
+    for place in 2..<call.arguments.count {
+        let words = try call.fields(ofKey: place, in: index)?.flatMap { [$0.name, $0.value] }
+        bytes = (words ?? []).reduce(bytes) { $0 + $1.count + 40 }
+        if bytes > memory.temporaryBytesMax { throw memory.refusal }
+        documents.append(words)
+    }
+    call.reply.array(documents.count)
+    for words in documents {
+        if let words { call.reply.array(words.count) } else { call.reply.null() }
+        for word in words ?? [] { call.reply.bulk(bytes: word) }
+    }
+}
+
+@Sendable
+private func deleteDocument(_ call: inout Invocation) throws(CommandError) {
+    guard call.arguments.count == 3 || call.arguments.count == 4 && call.arguments.isWord(3, "dd") else {
+        throw .syntax
+    }
+    guard let index = call.node.indexes.index(call.arguments[1], for: call.session) else {
+        throw .fixed("Unknown Index name")
+    }
+    let isDeleted = try call.fields(ofKey: 2, in: index) != nil && call.key(2).deleteAndNotify()
+    call.reply.integer(isDeleted ? 1 : 0)
 }
 
 @Sendable

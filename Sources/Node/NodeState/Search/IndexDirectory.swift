@@ -1,6 +1,6 @@
 /// This node's copy of the definitions of search indexes, and the cursors of its clients' aggregations.
 ///
-/// The definitions and aliases are the fields of one hash in a system database, so they are logged, replicated and
+/// The definitions, aliases and the words of dictionaries are the fields of one hash in a system database, so they are logged, replicated and
 /// repaired like any key. Of concurrent writes to a name, the later wins.
 import A2Base
 import A2Keyspace
@@ -44,6 +44,8 @@ public final class IndexDirectory: Sendable {
     /// The first byte of a field's name in the stored hash.
     public enum FieldKind: UInt8 {
         case alias = 0x61
+        /// The rest of the name is a list of the dictionary and the word, so concurrent additions unite.
+        case dictionaryWord = 0x64
         case definition = 0x69
     }
 
@@ -52,6 +54,8 @@ public final class IndexDirectory: Sendable {
         public var indexes: [StoredIndex] = []
         /// The name of the index for each alias.
         public var aliases: [[UInt8]: [UInt8]] = [:]
+        /// For FT.SPELLCHECK. None is empty.
+        public var dictionaries: [[UInt8]: Set<[UInt8]>] = [:]
 
         public init() {}
 
@@ -77,6 +81,21 @@ public final class IndexDirectory: Sendable {
     public func adopt(_ new: Contents) {
         let former = current.withLock { exchange(&$0, with: new) }
         if !former.indexes.elementsEqual(new.indexes, by: ===) { changes.add(1, ordering: .releasing) }
+    }
+
+    /// The name of a field without its kind.
+    public static func field(of word: [UInt8], inDictionary dictionary: [UInt8]) -> [UInt8] {
+        var name = ByteBuffer()
+        name.append(words: [dictionary, word])
+        return name.array
+    }
+
+    public static func dictionaryWord(inField name: [UInt8]) -> (dictionary: [UInt8], word: [UInt8])? {
+        name.withView { view in
+            var reader = ByteReader(view)
+            let words = reader.words()
+            return reader.isValid && words.count == 2 ? (words[0], words[1]) : nil
+        }
     }
 
     // MARK: Cursors

@@ -318,6 +318,18 @@ public struct PartSlice {
         }
     }
 
+    /// The words within a distance of this one, and how many of these documents have each.
+    public func forEachWord(near word: MisspelledWord, _ body: (ByteView, _ documentCount: Int) -> Void) {
+        let documents = documents
+        let words = part.text.words
+        part.text.forEachWord(TextIndex.Lookup(kind: .prefix, text: .empty), pattern: word.pattern) { number in
+            var found = DocumentSet()
+            words.forEachPosting(of: number) { if word.isInField[$0.field] { found.insert($0.document) } }
+            found.formIntersection(documents)
+            if !found.isEmpty { words.terms.withTerm(number) { body($0, found.count) } }
+        }
+    }
+
     public func keys(of documents: [Int]) -> [[UInt8]] { documents.map { part.withKey(of: $0, \.array) } }
 }
 

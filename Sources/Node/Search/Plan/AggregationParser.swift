@@ -38,6 +38,9 @@ extension QueryPlan {
         guard clauses.count <= Self.clauseCountMax else {
             throw SearchError("ERR an aggregation has more than \(Self.clauseCountMax) steps")
         }
+        if options.dialect > 2, schema.keyType == .json {
+            throw .declined("DIALECT \(options.dialect) in FT.AGGREGATE of JSON")
+        }
         try setQuery(text, schema, options)
         for (name, origin) in distances { _ = try layout.add(origin, named: name) }
         if addsScores { _ = try layout.add(.score, named: Array("__score".utf8)) }

@@ -9,6 +9,8 @@ public struct QueryPlan {
         public internal(set) var payloadSlot: Int?
         public internal(set) var hasSortKey = false
         public internal(set) var sortSlot: Int?
+        /// From this one of `RowLayout.identifiers` on, a path in JSON yields the array of all its matches.
+        public internal(set) var firstListedIdentifier: Int?
     }
 
     public struct CursorOptions {
@@ -47,8 +49,7 @@ public struct QueryPlan {
             scorer = known
         case "DIALECT":
             options.dialect = try reader.integer(for: option)
-            if 3...4 ~= options.dialect { throw .declined("DIALECT \(options.dialect)") }
-            guard 1...2 ~= options.dialect else {
+            guard 1...4 ~= options.dialect else {
                 throw SearchError("DIALECT requires a non negative integer >=1 and <= 4")
             }
         case "PARAMS":

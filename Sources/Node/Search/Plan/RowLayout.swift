@@ -28,7 +28,7 @@ public struct RowLayout: Sendable {
 
     private static var slotCountMax: Int { 2 * Schema.fieldCountMax }
 
-    init(_ schema: Schema) { self.schema = schema }
+    public init(_ schema: Schema) { self.schema = schema }
 
     mutating func add(_ origin: Origin, named name: [UInt8]? = nil) throws(SearchError) -> Int {
         guard origins.count < Self.slotCountMax else {

@@ -53,6 +53,7 @@ extension QueryPlan {
             let slot = if let known = format.scoreSlot { known } else { try layout.add(.score) }
             steps.append(.arrange([SortKey(slot: slot, isDescending: true)], options.page))
         }
+        if options.query.dialect > 2 { format.firstListedIdentifier = layout.identifiers.count }
         if format.hasContent { try addContent(options) }
         hitFormat = format
     }

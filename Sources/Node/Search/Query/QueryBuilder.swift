@@ -97,8 +97,7 @@ struct QueryBuilder {
     // MARK: Text
 
     /// Returns the former `isInField`.
-    mutating func restrictText(to references: [FieldReference]) throws(SearchError) -> [Bool] {
-        for reference in references { _ = try field(reference, ofType: "TEXT") { $0.textWeight != nil } }
+    mutating func restrictText(to references: [FieldReference]) -> [Bool] {
         let named = Set(references.map(\.name))
         return exchange(&isInField, with: zip(isInField, schema.fields).map { $0 && named.contains($1.name) })
     }

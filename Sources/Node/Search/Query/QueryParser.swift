@@ -10,6 +10,8 @@ struct QueryParser {
     private var builder: QueryBuilder
     private let isFirstDialect: Bool
     private var depth = 0
+    /// After the name of a text field. From dialect 2 on, no other field may be named there.
+    private var isInText = false
 
     private static var depthMax: Int { 48 }
 
@@ -102,6 +104,7 @@ struct QueryParser {
             try lexer.expect(")")
             return node
         case .symbol("*"):
+            guard !isFirstDialect || depth == 1 else { throw lexer.syntaxError }
             lexer.advance()
             return .everything
         case .symbol("%"): return try fuzzyWord()
@@ -160,6 +163,7 @@ struct QueryParser {
     }
 
     private mutating func fieldClause(_ names: [[UInt8]]) throws(SearchError) -> QueryNode? {
+        guard !isInText else { throw lexer.syntaxError }
         let fields = try references(to: names)
         if !isFirstDialect, names.count == 1, let (relation, operand) = lexer.comparison() {
             guard let node = try builder.comparison(fields[0], relation, operand) else { throw lexer.syntaxError }
@@ -173,9 +177,16 @@ struct QueryParser {
             guard let node = try builder.range(fields[0], bracketedWords()) else { throw error }
             return node
         }
-        let outer = try builder.restrictText(to: fields)
+        let outer = builder.restrictText(to: fields)
         defer { builder.isInField = outer }
-        guard isFirstDialect else { return try item() }
+        guard isFirstDialect else {
+            isInText = true
+            defer { isInText = false }
+            // As in Redis, an error of syntax precedes one of the field's type.
+            let node = try item()
+            for field in fields { _ = try builder.field(field, ofType: "TEXT") { $0.textWeight != nil } }
+            return node
+        }
         depth += 1
         defer { depth -= 1 }
         return try union()
