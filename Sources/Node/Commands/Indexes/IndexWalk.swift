@@ -16,7 +16,7 @@ class IndexTask {
     }
 
     enum Kind {
-        case census, drop, tagValues
+        case census, drop, tagValues, spelling
         case query(aggregates: Bool)
 
         init(_ command: Command.Reference) {
@@ -24,10 +24,17 @@ class IndexTask {
                 switch ByteView(command.pointee.name) {
                 case ByteView("FT.INFO"): .census
                 case ByteView("FT.TAGVALS"): .tagValues
+                case ByteView("FT.SPELLCHECK"): .spelling
                 case ByteView("FT.DROPINDEX"): .drop
                 case let name: .query(aggregates: name == ByteView("FT.AGGREGATE"))
                 }
         }
+    }
+
+    enum PassOrder {
+        case ascending
+        /// Nil ends the pass.
+        case chosen(Int?)
     }
 
     let index: SearchIndex
@@ -51,7 +58,7 @@ class IndexTask {
             // Libraries test for an index by these texts.
             switch kind {
             case .census: throw .fixed("Unknown index name")
-            case .drop, .tagValues: throw .fixed("Unknown Index name")
+            case .drop, .tagValues, .spelling: throw .fixed("Unknown Index name")
             case .query: throw .noIndex(arguments[1])
             }
         }
@@ -60,6 +67,7 @@ class IndexTask {
         case .census: CensusTask(index, setting)
         case .drop: try DropTask(arguments, index, setting)
         case .tagValues: try TagValuesTask(field: arguments[2], index, setting)
+        case .spelling: try SpellingTask(arguments, index, setting)
         case .query(let aggregates):
             try QueryTask(arguments, aggregates: aggregates, user: session.user.name, index, setting)
         }
@@ -72,6 +80,12 @@ class IndexTask {
 
     /// The part is up to date. Returns the position at which the pass continues.
     func visit(_ slice: PartSlice, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Int { slice.end }
+
+    /// Called before each partition of a later pass.
+    func order(inPass pass: Int) -> PassOrder { .ascending }
+
+    /// The pass has seen all parts of this partition.
+    func end(partition: Int, pass: Int) {}
 
     /// Whether the visit has to end, and to be repeated once the tier has read these documents.
     final func awaitsColdValues(of keys: @autoclosure () -> [[UInt8]], _ visit: PartitionVisit) -> Bool {
@@ -173,12 +187,18 @@ final class IndexWalk: Walk {
             partition = nil
             return
         }
-        guard position == IndexPart.allPositions.upperBound else { return }
+        guard position == IndexPart.allPositions.upperBound, let ended = partition else { return }
         position = 0
-        advance()
-        guard partition == nil else { return }
-        pass += 1
-        move(to: 0)
+        task.end(partition: ended, pass: pass)
+        turnToPartition(from: ended + 1)
+        while partition == nil, pass < passCount {
+            pass += 1
+            turnToPartition(from: 0)
+        }
+    }
+
+    private func turnToPartition(from first: Int) {
+        if case .chosen(let next) = task.order(inPass: pass) { partition = next } else { move(to: first) }
     }
 
     private func step(_ visit: PartitionVisit) throws(CommandError) {

@@ -29,7 +29,7 @@ final class QueryTask: IndexTask {
         }
         let memory = RequestMemory(setting.node)
         run = QueryRun(plan, onlyCollects: setting.isPart, bytesMax: memory.temporaryBytesMax)
-        reading = RowReading(plan.layout, keepsDigits: plan.hitFormat != nil, index.schema, memory: memory)
+        reading = RowReading(plan.layout, format: plan.hitFormat, index.schema, memory: memory)
         self.user = user
         super.init(index, setting)
     }
@@ -49,6 +49,14 @@ final class QueryTask: IndexTask {
         do {
             return try run.search(slice, loader: loader) { awaitsColdValues(of: slice.keys(of: $0), visit) }
         } catch { throw .built(error.text) }
+    }
+
+    override func order(inPass pass: Int) -> PassOrder {
+        pass == 1 && run.ranksPartitions ? .chosen(run.nextPartition()) : .ascending
+    }
+
+    override func end(partition: Int, pass: Int) {
+        if pass == 0, run.ranksPartitions { run.endCounting(partition: partition) }
     }
 
     override func prepareReply() throws(CommandError) -> Bool {
