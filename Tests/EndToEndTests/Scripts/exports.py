@@ -36,6 +36,7 @@ RECORDS = {
     "libraries": lambda call: len(call("FUNCTION LIST")) == 1,
     "indexes": lambda call: call("FT._LIST") == [b"hashes"],
     "aliases": lambda call: not isinstance(call("FT.SEARCH current * LIMIT 0 0"), str),
+    "dictionaries": lambda call: call("FT.DICTDUMP slang") == [b"brb", b"lol"],
     "users": lambda call: b"shop" in call("ACL USERS"),
     "settings": lambda call: "config:hz" in str(call("A2.RECORDS GET")),
 }
@@ -65,7 +66,7 @@ class Fixture:
         perform(call, *(line.replace("K:", prefix) for prefix in PREFIXES for lines, _ in CLASSIC + MODERN for line in lines))
         assert call("FUNCTION LOAD", LIBRARY) == b"shop" and len(call("SCRIPT LOAD", "return 1")) == 40
         perform(call, "QUOTASET quota 900 0", "DECRBY quota 5", "FT.CREATE hashes PREFIX 1 plain: SCHEMA a NUMERIC",
-                "FT.ALIASADD current hashes", "ACL SETUSER shop on >pass ~* +@all")
+                "FT.ALIASADD current hashes", "FT.DICTADD slang lol brb", "ACL SETUSER shop on >pass ~* +@all")
         tool(f"cluster config set hz 20 --node {self.address}")
         until(lambda: call("GET quota") == b"895")
         self.expected = answers(call)
@@ -101,11 +102,11 @@ class Fixture:
             until(lambda: all(results[0](f"HEXPIRETIME {prefix}fields FIELDS 1 a") == [FAR] for prefix in PREFIXES))
 
     def check_files(self):
-        with self.export("restore", "scripts", "libraries", "indexes", "aliases") as results:
+        with self.export("restore", "scripts", "libraries", "indexes", "aliases", "dictionaries") as results:
             tool(f"snapshot save --node {self.address} --cluster -o all.a2s")
             tool(f"snapshot restore all.a2s --into :{(target := self.target()).port} --as-new-writes")
             results.append(target.call)
-        with self.export("resp", "scripts", "libraries", "indexes", "aliases") as results:
+        with self.export("resp", "scripts", "libraries", "indexes", "aliases", "dictionaries") as results:
             tool("snapshot convert all.a2s --format resp -o all.resp")
             with open("all.resp") as commands:
                 subprocess.run(["redis-cli", "-p", str((target := self.target()).port), "--pipe"], stdin=commands, check=True,
@@ -130,7 +131,7 @@ class Fixture:
 
     def check_undo(self):
         before = moment()
-        assert self.call("FLUSHALL") == b"OK"
+        assert self.call("FT.DICTDEL slang lol") == 1 and self.call("FLUSHALL") == b"OK"
         with self.export("undo", *RECORDS) as results:
             # A deleted budget returns only once all members have given up their shares.
             until(lambda: a2(f"undo {before} --yes --node {self.address}").returncode == 0, pause_seconds=0.5)
