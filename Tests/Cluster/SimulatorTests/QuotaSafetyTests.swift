@@ -182,8 +182,10 @@ import Testing
             },
             Rule("a newcomer leaves unused what was spent before", fault: .ignoresDebts, quota: long) { world, quota in
                 world.drain(quota, on: 0, 1, 2)
+                // The newcomer would give its share to nodes that still ask for tokens.
+                world.pass(20_000)
                 world.cluster.start(3, seeds: [0])
-                world.drain(quota, on: 3, for: 4000)
+                world.drain(quota, on: 3, for: 4000, every: 10)
             },
             Rule(
                 "a node without a majority stops", fault: .noIsolation, quota: "sliding 30 500 0", schedule: expelLiving

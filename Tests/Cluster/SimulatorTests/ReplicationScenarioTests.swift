@@ -34,7 +34,8 @@ import Testing
             for _ in 0..<6 { scenario.run(round % 2, "INCR {a}x") }
             scenario.pass(500)
             scenario.join(0, 1)
-            scenario.pass(1500)
+            // A dial into the partition may take 1,200 ms to fail, and the next may wait for 1,000.
+            scenario.pass(2500)
         }
         #expect(scenario.shown("{a}x") == ["'30'"])
         #expect(scenario.sum(\.gaps) == 0)

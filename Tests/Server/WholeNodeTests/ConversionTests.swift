@@ -249,6 +249,8 @@ extension SimulatedCluster {
 
     @Test("A member that dies in the freeze holds the clients for PAUSE only") func deadMember() {
         simulate(regions, mutation: StrongFaults.pausesWithoutLimit, symptom: "increment") { cluster in
+            // The node must die before it reports that it has frozen, which it does after a sync.
+            cluster[3].machine.syncMicroseconds = 20_000
             cluster.counting(at: 2) {
                 let join = cluster.adoptUntilFrozen(
                     at: 3, giving: "ERR nothing was changed, because node 3 was not ready")

@@ -87,7 +87,7 @@ private struct InterruptedResync {
             cluster.pass(milliseconds: 1000)
             story.write(round: 1, at: cluster[1])
             let firstMilliseconds = cluster.nowMilliseconds
-            cluster.pass(milliseconds: 3200)
+            cluster.pass(milliseconds: 3800)
             story.write(round: 2, at: cluster[1])
             story.awaitStable(after: firstMilliseconds, at: behind)
             cluster.pass(milliseconds: 1200)
