@@ -75,7 +75,7 @@ public struct OrderedCells {
             cell: hash, at: offset, &key.partition.pointee.ownedBytes, derive: derive)
     }
 
-    /// What `derive` gives for the node with this name. It is kept until any cell of the document changes.
+    /// The count that `derive` computes for the named node, cached until any cell of the document changes.
     public func count(ofNode name: [UInt8], derive: () -> Int) -> Int {
         guard let order = collection.pointee.order, !collection.pointee.isTouched,
             collection.pointee.flaggedHorizon == 0

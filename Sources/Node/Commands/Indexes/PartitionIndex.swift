@@ -159,7 +159,7 @@ final class PartitionIndex: DerivedIndex {
     }
 }
 
-/// What the keys of one slice are read with.
+/// The state for reading the keys of one slice.
 private struct Reading {
     let index: SearchIndex
     let stemmer: Stemmer

@@ -13,7 +13,7 @@ struct TextSize {
 }
 
 final class TextIndex {
-    /// What is searched for a pattern.
+    /// The dictionary lookup for a pattern.
     struct Lookup {
         enum Kind { case word, stem, prefix }
 

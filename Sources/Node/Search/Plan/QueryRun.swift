@@ -31,7 +31,7 @@ public final class QueryRun {
     private var outlooks: [Outlook] = []
     private var isRanked = false
 
-    /// What the first pass has found in a partition.
+    /// The result of the first pass over a partition.
     private struct Outlook {
         var partition = 0
         var matchCount = 0

@@ -68,7 +68,7 @@ extension QueryNode {
 /// While the terms are counted it can also keep what each score depends on. A query then knows the best score of every
 /// partition before its second pass, and visits only those that may reach its page.
 final class Scores {
-    /// What one node of the query adds to the score of a document.
+    /// The contribution of one query node to the score of a document.
     private struct Share {
         let document: Int32
         /// Negative for `*`.
