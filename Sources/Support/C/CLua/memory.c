@@ -4,13 +4,38 @@
 #include <stdlib.h>
 #include <string.h>
 
+// A value of LuaJIT holds 47 bits of an address. Linux stays below that limit on x86-64, but uses 48 bits on arm64.
+#if defined(__x86_64__)
+static const bool has_low_addresses = true;
+#else
+static const bool has_low_addresses = false;
+#endif
+
+// LuaJIT's own allocator maps memory at low addresses. Only a state can create one, so an empty state lends its own.
+bool a2_lua_open_heap(a2_script_state *state) {
+    if (has_low_addresses) return true;
+    state->heap.owner = luaL_newstate();
+    if (state->heap.owner == NULL) return false;
+    state->heap.resize = lua_getallocf(state->heap.owner, &state->heap.context);
+    return true;
+}
+
+void a2_lua_close_heap(a2_script_state *state) {
+    if (state->heap.owner != NULL) lua_close(state->heap.owner);
+}
+
+static void *resize(a2_script_state *state, void *old, size_t old_count, size_t count) {
+    if (!has_low_addresses) return state->heap.resize(state->heap.context, old, old_count, count);
+    if (count > 0) return realloc(old, count);
+    free(old);
+    return NULL;
+}
+
 void *a2_lua_allocate(void *context, void *old, size_t old_count, size_t count) {
     a2_script_state *state = context;
     if (count > old_count && count - old_count > state->memory_max - state->memory) return NULL;
-    void *bytes = NULL;
-    if (count == 0) {
-        free(old);
-    } else if ((bytes = realloc(old, count)) == NULL) {
+    void *bytes = resize(state, old, old_count, count);
+    if (bytes == NULL && count > 0) {
         // Lua assumes that shrinking never fails.
         if (count > old_count) return NULL;
         bytes = old;

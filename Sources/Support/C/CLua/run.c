@@ -245,7 +245,7 @@ a2_script_state *a2_script_open(a2_script_host host, size_t memory_max) {
     if (state == NULL) return NULL;
     state->host = host;
     state->memory_max = memory_max;
-    state->lua = lua_newstate(a2_lua_allocate, state);
+    if (a2_lua_open_heap(state)) state->lua = lua_newstate(a2_lua_allocate, state);
     if (state->lua != NULL) {
         lua_pushcfunction(state->lua, open_state);
         if (lua_pcall(state->lua, 0, bottom, 0) == 0) return state;
@@ -260,6 +260,7 @@ void a2_script_close(a2_script_state *state) {
     a2_lua_shrink(state, &state->call_bytes, 0);
     a2_lua_shrink(state, &state->call_arguments, 0);
     a2_lua_shrink(state, &state->text, 0);
+    a2_lua_close_heap(state);
     free(state);
 }
 

@@ -34,6 +34,12 @@ struct a2_script_state {
     a2_script_host host;
     size_t memory;
     size_t memory_max;
+    // The source of all blocks. `owner` is null for the C library's heap; see a2_lua_open_heap.
+    struct {
+        lua_State *owner;
+        lua_Alloc resize;
+        void *context;
+    } heap;
     int large_blocks[a2_lua_size_class_count];
     // One bit for each size class that has a block.
     uint32_t size_classes_used;
@@ -76,6 +82,10 @@ static inline a2_script_state *a2_lua_state(lua_State *lua) {
 void *a2_lua_allocate(void *context, void *old, size_t old_count, size_t count);
 void a2_lua_grow(lua_State *lua, a2_lua_buffer *buffer, size_t more);
 void a2_lua_shrink(a2_script_state *state, a2_lua_buffer *buffer, size_t kept);
+// Must precede the first allocation. False if out of memory.
+bool a2_lua_open_heap(a2_script_state *state);
+// Must follow the release of the last block.
+void a2_lua_close_heap(a2_script_state *state);
 
 static inline uint8_t *a2_lua_reserve(lua_State *lua, a2_lua_buffer *buffer, size_t more) {
     if (buffer->capacity - buffer->count < more) a2_lua_grow(lua, buffer, more);
