@@ -23,7 +23,7 @@ extension EventLoop {
             let (until, overflow) = steadyMilliseconds.addingReportingOverflow(milliseconds)
             // A shorter pause does not shorten a longer one, as in Redis.
             shared.pausesWritesOnly.store(writesOnly, ordering: .relaxed)
-            _ = shared.pausedUntil.max(overflow ? .max : until, ordering: .relaxed)
+            _ = shared.pausedUntil.max(overflow ? .max : until, ordering: .releasing)
             reply.pointee.ok()
         case .clientUnpause:
             shared.pausedUntil.store(0, ordering: .relaxed)

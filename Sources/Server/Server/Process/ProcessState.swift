@@ -51,7 +51,7 @@ final class ProcessState: Sendable {
     let monitorCount = Atomic<Int>(0)
     /// Until when clients are paused, by the monotonic clock; 0 when they are not.
     let pausedUntil = Atomic<Int64>(0)
-    /// The pause holds back writes only.
+    /// The pause holds back writes only. `pausedUntil` publishes it, so that no read waits for a pause of writes.
     let pausesWritesOnly = Atomic<Bool>(false)
     let isDraining = Atomic<Bool>(false)
     let loopsRunning: Atomic<Int>
@@ -165,7 +165,7 @@ final class ProcessState: Sendable {
     func takeRewriteRequests() -> [PendingReply] { rewriteRequests.withLock { exchange(&$0, with: []) } }
 
     func pause(_ steadyMilliseconds: Int64) -> LoopConditions.Pause {
-        guard pausedUntil.load(ordering: .relaxed) > steadyMilliseconds else { return .off }
+        guard pausedUntil.load(ordering: .acquiring) > steadyMilliseconds else { return .off }
         return pausesWritesOnly.load(ordering: .relaxed) ? .writes : .all
     }
 }
