@@ -199,14 +199,15 @@ public final class Node: Sendable {
                 isLoading || cluster.source.isMigrating || !listeners.audience.events.isDisjoint(with: [.new, .miss])
             let checksWrites = gates.first != nil || memory.limitBytes > 0 || cluster.source.closedDatabases != 0
             slowPath.store(
-                checksAll ? SlowPath.ofAll : checksWrites ? SlowPath.ofWrites : SlowPath.none, ordering: .relaxed)
+                checksAll ? SlowPath.ofAll : checksWrites ? SlowPath.ofWrites : SlowPath.none, ordering: .releasing)
         }
     }
 
     /// Whether a command may run without admission checks.
     @inline(__always)
     public func admitsPlainly(_ flags: CommandFlags) -> Bool {
-        let slowPath = slowPath.load(ordering: .relaxed)
+        // An admitted command must see what was set before the gate opened, such as the node id and the followed databases.
+        let slowPath = slowPath.load(ordering: .acquiring)
         return slowPath == SlowPath.none || slowPath == SlowPath.ofWrites && !flags.contains(.write)
     }
 
