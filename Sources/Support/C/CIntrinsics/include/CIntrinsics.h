@@ -18,7 +18,8 @@ static inline void a2_pause(void) {
 #if defined(__x86_64__)
     __builtin_ia32_pause();
 #elif defined(__aarch64__)
-    __asm__ volatile("yield");
+    // Most cores run `yield` as no operation, so it would not slow the loop.
+    __asm__ volatile("isb");
 #endif
 }
 
