@@ -27,6 +27,9 @@ enum HealthPage {
         "A2.READY and /ready also fail while the node rejects all writes or leaves the cluster, before the keyspaces "
             + "of its option strong exist, and as ready-lag-seconds says. Overload, a network partition or a keyspace "
             + "without a quorum is only a finding: removing such nodes from a load balancer would remove them all.",
+        "For the same reason, and so that clients can still delete keys, a node at maxmemory stays ready. A node "
+            + "whose disk is stuck is not ready if a peer can do its work. /health succeeds while all event loops "
+            + "respond.",
     ]
 
     static var manual: String {
