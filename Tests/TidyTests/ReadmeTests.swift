@@ -41,9 +41,10 @@ import Testing
         }
     }
 
-    @Test("README writes the configuration to a file that a2 reads")
+    @Test("Contributing.md writes the configuration to a file that a2 reads")
     func configurationPath() throws {
-        let line = try #require(readme.lines.first { $0.contains("--generate-config >") })
+        let page = try #require(SourceTree.pages.first { $0.path == "Sources/Contributing.md" })
+        let line = try #require(page.lines.first { $0.contains("--generate-config >") })
         let path = try #require(line.split(separator: " ").first { $0.hasSuffix(".toml") })
         let loading = try #require(SourceTree.swift.first { $0.path.hasSuffix("/SettingsLoading.swift") })
         #expect(loading.tokens.contains { $0.kind == .literal && $0.text == path })
