@@ -16,9 +16,9 @@ import Testing
         }
     }
 
-    @Test("Every link of README and of the pages in Sources leads to a file or folder")
+    @Test("Every link of a Markdown page leads to a file or folder")
     func links() {
-        for page in [readme] + SourceTree.pages {
+        for page in SourceTree.all where page.path.hasSuffix(".md") {
             let folder = URL(fileURLWithPath: "\(SourceTree.root)/\(page.path)").deletingLastPathComponent().path
             for (index, line) in page.lines.enumerated() {
                 for path in Self.links(in: line) {
