@@ -111,12 +111,13 @@ public struct BackupCatalog {
         try ObjectDecoder(number, of: backup, in: store).check(progress: progress)
     }
 
-    /// Verifies the objects that reach up to `time`, and writes their files into `copy`. Returns false if one is damaged;
-    /// the backup then ends before it, and `copy` is unusable.
+    /// Verifies the objects that reach up to `time`, and writes their files into `copy`. Returns when the last one was listed.
+    /// Nil if one is damaged; the backup then ends before it, and `copy` is unusable.
     public mutating func unpack(
         _ backup: BackupIndex, untilUnixMilliseconds time: Int64, keys: [KeyPair], into copy: DirectoryCopy?,
         progress: (_ addedBytes: Int) -> Void
-    ) throws -> Bool {
+    ) throws -> Int64? {
+        var listed = backup.fromUnixMilliseconds
         var intact: (number: Int, untilUnixMilliseconds: Int64)?
         var checkpoints: [String: [UInt8]] = [:]
         do {
@@ -139,12 +140,13 @@ public struct BackupCatalog {
                     try former.withView { try copy?.write($0, to: String(name), at: 0) }
                 }
                 if number > 0 { intact = (number, times.until) }
+                listed = times.listed
             }
         } catch BackupFailure.damaged(let reason) {
             noteDamage(reason, in: backup.id, intact: intact)
-            return false
+            return nil
         }
-        return true
+        return listed
     }
 
     /// Earlier checkpoints are ordered by a number. Those of the full backup have their snapshot's, which is lower.

@@ -59,3 +59,29 @@ public struct BackupClock {
         return reading
     }
 }
+
+/// Relates the times in the log of a backup, which are those of the node's own clock, to the times of the backups.
+///
+/// A scope has the lead that the clock had at the end of its first shipment. If the clock jumped during that shipment,
+/// which an outage of the store can make long, the earlier batches still have the lead of the former scope.
+public struct BatchClock {
+    public let leadMilliseconds: Int64
+    private let formerLeadMilliseconds: Int64
+    /// From the start of the scope to the end of the log.
+    private let unixMilliseconds: Range<Int64>
+
+    /// The log ends with the object that was listed at `listed`.
+    public init(of backup: BackupIndex, at time: Int64, listedUnixMilliseconds listed: Int64) {
+        let scopes = backup.scopes.prefix { $0.afterUnixMilliseconds < time }
+        leadMilliseconds = scopes.last?.scope.clockLeadMilliseconds ?? 0
+        formerLeadMilliseconds = scopes.dropLast().last?.scope.clockLeadMilliseconds ?? leadMilliseconds
+        let start = scopes.last?.afterUnixMilliseconds ?? time
+        let margin = BackupClock.precisionMilliseconds
+        unixMilliseconds = start - margin..<max(min(listed, .max - margin), start) + margin
+    }
+
+    /// The lead that the clock had when it showed this time.
+    public func leadMilliseconds(showing shown: Int64) -> Int64 {
+        unixMilliseconds.contains(shown &- leadMilliseconds) ? leadMilliseconds : formerLeadMilliseconds
+    }
+}

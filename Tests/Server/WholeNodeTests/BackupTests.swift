@@ -211,6 +211,30 @@ extension SimulatedCluster {
         }
     }
 
+    @Test(
+        "A clock that jumps while the store is away does not move the cut of earlier or later times",
+        arguments: [single, three], [3_600_000, -3_600_000])
+    func clockJumpInOutage(layout: Layout, milliseconds: Int64) {
+        simulate(layout) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.scheduleBackups()
+            cluster.pass(milliseconds: 2000)
+            cluster.store.trouble = (.away, nil)
+            cluster.pass(milliseconds: 2000)
+            cluster.ask(cluster[1], "SET k before")
+            let beforeJump = cluster.moment()
+            cluster.ask(cluster[1], "SET k between")
+            cluster.pass(milliseconds: 1500)
+            cluster[1].machine.wallOffsetMilliseconds += milliseconds
+            cluster.pass(milliseconds: 1500)
+            let afterJump = cluster.moment()
+            cluster.store.trouble = nil
+            cluster.pass(milliseconds: 5000)
+            cluster.expectRestore("--until \(beforeJump)", "GET k", gives: "before")
+            cluster.expectRestore("--until \(afterJump)", "GET k", gives: "between")
+        }
+    }
+
     @Test("Each log is cut by its own clock, and the restore says that the clocks differed") func slowClock() {
         simulate(three) { cluster in
             cluster[3].machine.wallOffsetMilliseconds = -5000

@@ -119,7 +119,8 @@ struct BackupChoice {
         let time = point.unixMilliseconds
         for backup in point.sources {
             let copy = try history.newCopy()
-            guard try unpack(backup, untilUnixMilliseconds: point.horizonUnixMilliseconds, into: copy) else {
+            guard let listed = try unpack(backup, untilUnixMilliseconds: point.horizonUnixMilliseconds, into: copy)
+            else {
                 let reason = catalog.damage[backup.id] ?? ""
                 let timeline = catalog.timeline(of: clusterID)
                 guard let other = timeline.point(at: time) else {
@@ -130,9 +131,8 @@ struct BackupChoice {
                 point = other
                 return try fetch()
             }
-            let scope = backup.scope(at: min(time, backup.untilUnixMilliseconds))
             let cut = ClusterHistory.BackupCut(
-                unixMilliseconds: time + (scope?.clockLeadMilliseconds ?? 0),
+                unixMilliseconds: time, clock: BatchClock(of: backup, at: time, listedUnixMilliseconds: listed),
                 isAfterSnapshots: time > backup.fromUnixMilliseconds,
                 endsEarly: backup.untilUnixMilliseconds < time, takesLateWrites: !point.lacks.isEmpty)
             try history.add(copy.path, named: "the backup \(backup.id)", cut: cut)
@@ -140,9 +140,9 @@ struct BackupChoice {
         return history
     }
 
-    /// Returns false if the backup is damaged; see `catalog.damage`.
+    /// See `BackupCatalog.unpack`. Nil if the backup is damaged; `catalog.damage` says how.
     mutating func unpack(_ backup: BackupIndex, untilUnixMilliseconds time: Int64, into copy: DirectoryCopy?) throws
-        -> Bool
+        -> Int64?
     {
         let progress = Progress(tool, "fetching the backup of \(backup.nodeName)")
         defer { progress.end() }

@@ -1,5 +1,6 @@
 /// The logs and snapshots that undo, history and the restore of a backup replay: those of one directory, or copies of
 /// the directories of several nodes.
+import A2Backup
 import A2Base
 import A2Consensus
 import A2NodeState
@@ -14,8 +15,8 @@ final class ClusterHistory {
     /// Where the log of a backup ends. Its copy has little beyond that, so the last write before the time counts,
     /// whatever the clock has shown earlier.
     struct BackupCut {
-        /// By the clock of that node.
         let unixMilliseconds: Int64
+        let clock: BatchClock
         let isAfterSnapshots: Bool
         /// The files end before the time. They can add writes to a partition, but not stand for it.
         let endsEarly: Bool

@@ -1,6 +1,7 @@
 /// Archive queries for undo and history: where to start, and which keys a frame wrote.
 
 import A2Backlog
+import A2Backup
 import A2Base
 import A2CRDT
 import A2Execution
@@ -19,13 +20,16 @@ extension LogArchive {
         return "\(path) reaches back to \(TimeText.utc(reach, now: SystemClock.wallMilliseconds))"
     }
 
-    /// Nil if no batch has an earlier time.
-    func endOfLastBatch(before unixMilliseconds: Int64) throws -> UInt64? {
-        var end: UInt64?
-        for index in segments.indices.reversed() where end == nil {
-            try forEachBatch(inSegmentAt: index) { if $0.unixMilliseconds < unixMilliseconds { end = $0.end } }
+    /// The end of the last batch before the cut, and the lead of the clock that dated it. Nil if there is none.
+    func lastBatch(before cut: ClusterHistory.BackupCut) throws -> (end: UInt64, clockLeadMilliseconds: Int64)? {
+        var last: (end: UInt64, clockLeadMilliseconds: Int64)?
+        for index in segments.indices.reversed() where last == nil {
+            try forEachBatch(inSegmentAt: index) { batch in
+                let lead = cut.clock.leadMilliseconds(showing: batch.unixMilliseconds)
+                if batch.unixMilliseconds < cut.unixMilliseconds + lead { last = (batch.end, lead) }
+            }
         }
-        return end
+        return last
     }
 
     /// The first start whose snapshot is intact in these partitions; nil if there are no starts.

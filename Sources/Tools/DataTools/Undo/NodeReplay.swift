@@ -1,6 +1,7 @@
 /// The partitions of one node at a moment. The tool may run next to a node whose data fills memory, so it replays only
 /// some partitions at a time.
 import A2Backlog
+import A2Backup
 import A2Base
 import A2Execution
 import A2Keyspace
@@ -33,9 +34,13 @@ final class NodeReplay {
     /// Nil if the log begins later. `shareBytes` is the amount of snapshot and log replayed at a time.
     init?(_ source: ClusterHistory.Source, end: PastEnd, keys: KeySelection, shareBytes: Int, tool: Tool) throws {
         let archive = source.archive
+        let lastEarlier = try source.cut.flatMap(archive.lastBatch)
         let end =
             source.cut.map {
-                PastEnd(unixMilliseconds: $0.unixMilliseconds, lateWrites: $0.takesLateWrites ? .separable : .own)
+                PastEnd(
+                    unixMilliseconds: $0.unixMilliseconds
+                        + (lastEarlier?.clockLeadMilliseconds ?? $0.clock.leadMilliseconds),
+                    lateWrites: $0.takesLateWrites ? .separable : .own)
             }
             ?? end
         let earlier = archive.starts.prefix {
@@ -51,10 +56,9 @@ final class NodeReplay {
         start = found.start
         snapshot = found.snapshot
         // Log written during the snapshot's scan belongs to it, even if the clock was set back.
-        let lastEarlier = source.cut == nil ? nil : try archive.endOfLastBatch(before: end.unixMilliseconds)
-        floorPosition = max(start.walk.upperBound, lastEarlier ?? 0)
+        floorPosition = max(start.walk.upperBound, lastEarlier?.end ?? 0)
         let logEnd =
-            lastEarlier ?? archive.starts.dropFirst(earlier.count).first?.walk.upperBound
+            lastEarlier?.end ?? archive.starts.dropFirst(earlier.count).first?.walk.upperBound
             ?? archive.segments.last?.header.position ?? 0
         let bytes = start.uncompressedBytes + max(Int(logEnd) - Int(start.walk.lowerBound), 0)
         partitionsPerShare = (Slots.partitionCount - 1) / (bytes / shareBytes + 1) + 1
@@ -77,7 +81,9 @@ final class NodeReplay {
         _ progress: Progress, _ body: (_ kind: Int, ByteView, _ unixMilliseconds: Int64) throws -> Void
     ) throws {
         try source.archive.forEachBatch(from: start.walk.lowerBound) { batch in
-            let time = batch.end <= floorPosition ? .min : batch.unixMilliseconds
+            // The rest of a backup is later than its cut, also if the clock was set back then.
+            let time =
+                batch.end <= floorPosition ? .min : source.cut == nil ? batch.unixMilliseconds : end.unixMilliseconds
             for entry in batch.entries { try body(entry.kind, entry.content, time) }
             progress.show(TimeText.utc(batch.unixMilliseconds))
         }
