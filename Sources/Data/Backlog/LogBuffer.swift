@@ -83,8 +83,9 @@ public final class LogBuffer: Sendable {
     /// Everything in the backlog before this position survives a crash.
     public var durablePosition: UInt64 { durable.load(ordering: .acquiring) }
 
-    /// Sends peers nothing before this position until it is durable, under any fsync policy.
-    public func withhold(upTo position: UInt64) { withheld.store(position, ordering: .relaxed) }
+    /// Sends peers nothing before this position until it is durable, under any fsync policy. Several threads call
+    /// this, so it never lowers the position.
+    public func withhold(upTo position: UInt64) { withheld.max(position, ordering: .relaxed) }
 
     /// Nil once that position is durable.
     public var withheldPosition: UInt64? {
