@@ -124,7 +124,7 @@ public enum Follower {
         }
         for thread in threads { thread.join() }
         if run.host.node.cluster.source.report.order == nil {
-            run.host.notice("no longer following \(run.order.address): clients may write")
+            run.host.notice("no longer following \(run.order.address)")
         }
         if positions.isIncomplete {
             run.host.warn("the transfer from \(run.order.address) was not complete: some of its keys are missing here")
