@@ -157,7 +157,7 @@ struct VectorColumn {
             else {
                 return documents.indices.forEach(measure)
             }
-            signs.withVectors(near: components, table, limit: Float(limit), margin: target.margin) { found in
+            signs.withVectors(near: table, limit: Float(limit), margin: target.margin) { found in
                 for index in found { measure(Int(index)) }
             }
         }

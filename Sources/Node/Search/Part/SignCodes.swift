@@ -3,7 +3,9 @@
 /// A code has the signs of a vector's difference from the part's centre, because the embeddings of many models all point
 /// the same way. The signs and one factor estimate an inner product without bias, as in RaBitQ (Gao and Long, 2024), and
 /// the factor bounds the standard error too. So estimates of different parts compare, and a query needs only one pass: it
-/// measures the vectors whose estimate, less a margin, beats the results so far.
+/// measures the vectors whose estimate, less a margin, beats the results so far. That holds only if no dimension stands
+/// out, so all vectors are rotated first.
+import A2Base
 import A2CIntrinsics
 
 struct SignCodes {
@@ -33,7 +35,7 @@ struct SignCodes {
         for vector in 0..<sampleCount {
             for place in 0..<dimensions { sums[place] += components[vector * dimensions + place] }
         }
-        centre = sums.map { $0.isFinite ? $0 / Float(sampleCount) : 0 }
+        centre = rotated(sums.map { $0.isFinite ? $0 / Float(sampleCount) : 0 })
         centreSquares = centre.reduce(0) { $0 + $1 * $1 }
         blocks.reserveCapacity((centredCount + Self.blockCount - 1) / Self.blockCount * blockBytes)
         for vector in 0..<centredCount { append(components[(vector * dimensions)...]) }
@@ -59,7 +61,7 @@ struct SignCodes {
         let centre = centre
         let start = blocks.count - blockBytes
         let factors = start + Self.blockCount * rowCount + place * MemoryLayout<Float>.size
-        components.withUnsafeBufferPointer { vector in
+        rotated(Array(components.prefix(centre.count))).withUnsafeBufferPointer { vector in
             guard let vector = vector.baseAddress else { return }
             let residual = a2_residual_of(vector, centre, centre.count)
             let scale = residual.magnitudes > 0 ? residual.squares / residual.magnitudes : 0
@@ -82,10 +84,10 @@ struct SignCodes {
     /// Lends the vectors whose distance may be `limit` or less, and any whose estimate is no number.
     @inline(always)
     func withVectors(
-        near target: [Float], _ table: SignTable, limit: Float, margin: Float,
+        near table: SignTable, limit: Float, margin: Float,
         _ body: (UnsafeMutableBufferPointer<UInt32>) -> Void
     ) {
-        let residual = a2_residual_of(target, centre, centre.count)
+        let residual = a2_residual_of(table.components, centre, centre.count)
         let highest = table.lowestSum + margin * (residual.squares + table.roundingSquares).squareRoot()
         let shared = metric == .euclidean ? residual.squares : 1 - residual.product_with_centre - centreSquares
         let bound = a2_code_bound(intercept: -weight * highest, slope: -weight * table.step, limit: limit - shared)
@@ -99,6 +101,7 @@ struct SignCodes {
 /// The inner products of a query's vector with all 16 combinations of signs, for every four of its dimensions. One table
 /// serves all parts.
 struct SignTable {
+    fileprivate let components: [Float]
     /// The inner product with a vector's signs is about `lowestSum`, plus `step` times the sum of the levels that it selects.
     fileprivate var levels: [UInt8] = []
     fileprivate let lowestSum: Float
@@ -106,7 +109,9 @@ struct SignTable {
     /// The error of the levels, as an addition to the squared length that bounds the error of the signs.
     fileprivate let roundingSquares: Float
 
-    init(_ components: [Float]) {
+    init(_ target: [Float]) {
+        let components = rotated(target)
+        self.components = components
         let groups = (0..<2 * SignCodes.rowCount(dimensions: components.count)).map { group in
             var four = SIMD4<Float>()
             for lane in 0..<4 where 4 * group + lane < components.count { four[lane] = components[4 * group + lane] }
@@ -127,4 +132,38 @@ struct SignTable {
             }
         }
     }
+}
+
+/// Applies a fixed pseudorandom rotation, which keeps all distances and spreads each component over many dimensions.
+///
+/// It flips some signs and takes the Walsh-Hadamard transform (Ailon and Chazelle, 2009). That needs a power of two, so
+/// it runs on the first components and then on the last.
+private func rotated(_ components: consuming [Float]) -> [Float] {
+    var components = components
+    let width = 1 << (Int.bitWidth - 1 - components.count.leadingZeroBitCount)
+    let scale = 1 / Float(width).squareRoot()
+    var random = SeededRandom(seed: 1)
+    components.withUnsafeMutableBufferPointer { all in
+        guard let first = all.baseAddress else { return }
+        func transform(_ block: UnsafeMutablePointer<Float>) {
+            var signs: UInt64 = 0
+            for index in 0..<width {
+                if index % 64 == 0 { signs = random.next() }
+                block[index] *= Float(bitPattern: scale.bitPattern | UInt32(truncatingIfNeeded: signs &>> index) << 31)
+            }
+            var span = 1
+            while span < width {
+                for pair in 0..<width / 2 {
+                    let low = pair &+ (pair & -span)
+                    let other = block[low &+ span]
+                    block[low &+ span] = block[low] - other
+                    block[low] += other
+                }
+                span *= 2
+            }
+        }
+        transform(first)
+        transform(first + all.count - width)
+    }
+    return components
 }
