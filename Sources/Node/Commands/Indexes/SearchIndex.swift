@@ -49,13 +49,19 @@ public final class SearchIndex: StoredIndex, @unchecked Sendable {
     }
 
     /// Nil for bytes that no FT.CREATE of this version has written. Those of a known index are not parsed again.
-    static func reading(_ bytes: ByteView, known: IndexDirectory.Contents) -> SearchIndex? {
-        if let same = known.indexes.first(where: { $0.bytes.withView { $0 == bytes } }) { return same as? SearchIndex }
+    /// `earliest` replaces a later time of SKIPINITIALSCAN.
+    static func reading(_ bytes: ByteView, since earliest: Int64? = nil, known: IndexDirectory.Contents) -> SearchIndex?
+    {
         var reader = ByteReader(bytes)
-        let words = reader.words()
-        let since = reader.isAtEnd ? nil : Int64(bitPattern: reader.littleEndian(UInt64.self))
-        guard reader.isValid, let name = words.first else { return nil }
-        return try? SearchIndex(name: name, words: Array(words.dropFirst()), sinceUnixMilliseconds: since)
+        let all = reader.words()
+        let since = reader.isAtEnd ? nil : min(Int64(bitPattern: reader.littleEndian(UInt64.self)), earliest ?? .max)
+        guard reader.isValid, let name = all.first else { return nil }
+        let words = Array(all.dropFirst())
+        if let same = known.index(named: name) as? SearchIndex, same.words == words, same.sinceUnixMilliseconds == since
+        {
+            return same
+        }
+        return try? SearchIndex(name: name, words: words, sinceUnixMilliseconds: since)
     }
 
     var documentType: ValueType { schema.keyType == .hash ? .hash : .json }
@@ -105,8 +111,36 @@ public struct StoredIndexes {
         }
     }
 
+    /// Call `publish` afterwards.
+    public func store(_ index: SearchIndex) {
+        removeStarts { $0 == index.name }
+        set(.definition, named: index.name, to: index.bytes)
+        guard let since = index.sinceUnixMilliseconds else { return }
+        var start = ByteBuffer()
+        start.append(littleEndian: UInt64(bitPattern: since))
+        set(.start, named: start.array + index.name, to: [])
+    }
+
+    private var starts: [(field: [UInt8], index: [UInt8], unixMilliseconds: Int64)] {
+        var starts: [(field: [UInt8], index: [UInt8], unixMilliseconds: Int64)] = []
+        hash.peekCollection()?.forEach { field in
+            guard field.name.raw.first == IndexDirectory.FieldKind.start.rawValue else { return }
+            var reader = ByteReader(field.name.dropFirst(1))
+            let time = Int64(bitPattern: reader.littleEndian(UInt64.self))
+            if reader.isValid {
+                starts.append((field.name.dropFirst(1).array, reader.view(reader.remaining).array, time))
+            }
+        }
+        return starts
+    }
+
+    private func removeStarts(where isMeant: ([UInt8]) -> Bool) {
+        for start in starts where isMeant(start.index) { set(.start, named: start.field, to: nil) }
+    }
+
     /// Removes definitions, and their aliases.
     public func remove(where isMeant: ([UInt8]) -> Bool) {
+        removeStarts(where: isMeant)
         let contents = directory.contents
         for index in contents.indexes where isMeant(index.name) { set(.definition, named: index.name, to: nil) }
         let aliases = contents.aliases.filter { isMeant($0.value) }.keys
@@ -117,6 +151,7 @@ public struct StoredIndexes {
     /// Shows the stored definitions to the node's threads.
     func publish() {
         let known = directory.contents
+        let earliest = Dictionary(starts.map { ($0.index, $0.unixMilliseconds) }, uniquingKeysWith: min)
         var contents = IndexDirectory.Contents()
         hash.peekCollection()?.forEach { field in
             let name = Array(field.name.raw.dropFirst())
@@ -128,10 +163,10 @@ public struct StoredIndexes {
                     }
                 case .alias: contents.aliases[name] = value.array
                 case .definition:
-                    if let index = SearchIndex.reading(value, known: known), index.name == name {
+                    if let index = SearchIndex.reading(value, since: earliest[name], known: known), index.name == name {
                         contents.indexes.append(index)
                     }
-                case nil: break
+                case .start, nil: break
                 }
             }
         }

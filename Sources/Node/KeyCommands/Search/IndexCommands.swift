@@ -70,7 +70,7 @@ extension Invocation {
 
     fileprivate func store(_ index: SearchIndex) throws(CommandError) {
         try requireAccess(to: index)
-        storedIndexes.set(.definition, named: index.name, to: index.bytes)
+        storedIndexes.store(index)
         readIndexes()
         reply.ok()
     }
