@@ -33,6 +33,20 @@ import Testing
         #expect(harness.hits("word") == ":1 renewed")
     }
 
+    @Test("The expressions of one row cannot multiply its fields without limit") func rowWork() {
+        _ = harness.line("FT.CREATE i SCHEMA t TEXT")
+        _ = harness.line("HSET d t " + String(repeating: "a", count: 1000))
+        func reply(_ tail: String) -> String {
+            let copies = { (count: Int) in Array(repeating: "@t", count: count).joined(separator: ",") }
+            let grown = "format('\(String(repeating: "%s", count: 100))',\(copies(100)))"
+            return harness.line("FT.AGGREGATE i * LOAD 1 @t APPLY \(grown) AS t \(tail) GROUPBY 0 REDUCE COUNT 0")
+        }
+        #expect(!reply("FILTER upper(@t)").hasPrefix("-"))
+        let terms = Array(repeating: "strlen(upper(@t))", count: 10)
+        #expect(reply("FILTER " + terms.joined(separator: "+")).hasPrefix("-OOM"))
+        #expect(reply(terms.map { "FILTER " + $0 }.joined(separator: " ")).hasPrefix("-OOM"))
+    }
+
     @Test("A document has its own language, score and payload") func traits() {
         _ = harness.line("FT.CREATE i LANGUAGE_FIELD l SCORE_FIELD s PAYLOAD_FIELD p SCHEMA t TEXT")
         _ = harness.line("HSET de t Kinder l german s 0.5 p note")
@@ -187,11 +201,13 @@ import Testing
     }
 
     @Test(
-        "HNSW finds the neighbours that FLAT finds, among vectors that are not centred",
-        arguments: ["COSINE", "L2", "IP"])
-    func signCodes(metric: String) {
+        "HNSW finds the neighbours that FLAT finds, among vectors that are not centred, also if one dimension is wide",
+        arguments: ["COSINE", "L2", "IP"], [1, 60])
+    func signCodes(metric: String, firstScale: Float) {
         var random = SeededRandom(seed: 1)
-        func point() -> [Float] { (0..<130).map { _ in Float(random.below(2000)) / 1000 - 1 } }
+        func point() -> [Float] {
+            (0..<130).map { (Float(random.below(2000)) / 1000 - 1) * ($0 == 0 ? firstScale : 1) }
+        }
         let topics = (0..<20).map { _ in point() }
         func blob() -> [UInt8] {
             zip(topics[random.below(20)], point()).map { 2 + $0 + $1 / 2 }.withUnsafeBytes { Array($0) }

@@ -162,9 +162,7 @@ public final class QueryRun {
                 budget.spend(bytes: 0)
                 continue
             }
-            let row = try source.row(of: document, loader)
-            budget.spend(bytes: row.footprintBytes)
-            try pipeline.add(row)
+            budget.spend(bytes: try pipeline.add(source.row(of: document, loader)))
         }
         return slice.end
     }
@@ -178,8 +176,7 @@ public final class QueryRun {
             while !budget.isSpent, !reader.isAtEnd {
                 let row = Row(reading: &reader, slotCount: plan.layout.origins.count)
                 guard reader.isValid else { throw .unexpectedFindings }
-                budget.spend(bytes: row.footprintBytes)
-                try pipeline.add(row)
+                budget.spend(bytes: try pipeline.add(row))
             }
             if reader.isAtEnd { findings.removeLast() } else { findings[findings.count - 1].offset += reader.offset }
         }

@@ -39,7 +39,13 @@ indirect enum Expression {
         }
     }
 
-    func value(in row: Row) throws(SearchError) -> Value {
+    func value(in row: Row, _ work: inout RowWork) throws(SearchError) -> Value {
+        let value = try evaluate(in: row, &work)
+        try work.add(bytes: value.footprintBytes)
+        return value
+    }
+
+    private func evaluate(in row: Row, _ work: inout RowWork) throws(SearchError) -> Value {
         switch self {
         case .constant(let value): return value
         case .property(let slot, let name):
@@ -50,16 +56,31 @@ indirect enum Expression {
             }
             return value
         case .exists(let slot): return Value(row.values[slot] != nil)
-        case .not(let inner): return Value(try !inner.value(in: row).isTrue)
+        case .not(let inner): return Value(try !inner.value(in: row, &work).isTrue)
         case .binary(let left, let operation, let right):
-            let first = try left.value(in: row)
+            let first = try left.value(in: row, &work)
             if operation == .or && first.isTrue || operation == .and && !first.isTrue { return Value(first.isTrue) }
-            return try operation.result(first, right.value(in: row))
+            return try operation.result(first, right.value(in: row, &work))
         case .call(.case, let arguments):
-            return try arguments[arguments[0].value(in: row).isTrue ? 1 : 2].value(in: row)
+            return try arguments[arguments[0].value(in: row, &work).isTrue ? 1 : 2].value(in: row, &work)
         case .call(let function, let arguments):
-            return try function.result(arguments.map { (argument) throws(SearchError) in try argument.value(in: row) })
+            return try function.result(
+                arguments.map { (argument) throws(SearchError) in try argument.value(in: row, &work) })
         }
+    }
+}
+
+/// Counts the values that the expressions read and compute for one row. A row is never interrupted, so without a limit a
+/// short query could multiply a field until the node has neither time nor memory left.
+struct RowWork {
+    private(set) var bytes = 0
+    private let bytesMax: Int
+
+    init(for row: Row, bytesMax: Int = .max) { self.bytesMax = min((1 << 20) + 16 * row.footprintBytes, bytesMax) }
+
+    fileprivate mutating func add(bytes: Int) throws(SearchError) {
+        self.bytes += bytes
+        if self.bytes > bytesMax { throw .tooLarge }
     }
 }
 

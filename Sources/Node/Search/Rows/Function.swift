@@ -11,7 +11,6 @@ enum Function: String {
     case geodistance, `case`
 
     private static var pieceCountMax: Int { 1024 }
-    private static var formattedBytesMax: Int { 16 << 20 }
 
     var argumentCounts: ClosedRange<Int> {
         switch self {
@@ -108,7 +107,6 @@ enum Function: String {
                 result += argument.text ?? Array("(null)".utf8)
             default: throw SearchError("Unknown format specifier passed")
             }
-            if result.count > formattedBytesMax { throw .tooLarge }
         }
         return result
     }

@@ -43,18 +43,20 @@ struct Pipeline {
 
     var firstSorter: Sorter? { if case .sort(let sorter) = stages.first { sorter } else { nil } }
 
-    mutating func add(_ row: Row, toStage first: Int = 0) throws(SearchError) {
+    /// Returns the bytes of the row and of the work on it.
+    mutating func add(_ row: Row, toStage first: Int = 0) throws(SearchError) -> Int {
+        var work = RowWork(for: row, bytesMax: bytesMax)
+        try pass(row, from: first, &work)
+        return row.footprintBytes + work.bytes
+    }
+
+    private mutating func pass(_ row: Row, from first: Int, _ work: inout RowWork) throws(SearchError) {
         var row = row
-        var computedBytes = 0
         for index in first..<stages.count {
             counts[index] += 1
             switch stages[index] {
-            case .apply(let expression, let slot):
-                let computed = try expression.value(in: row)
-                computedBytes += computed.footprintBytes
-                if computedBytes > bytesMax { throw .tooLarge }
-                row.values[slot] = computed
-            case .filter(let expression): if try !expression.value(in: row).isTrue { return }
+            case .apply(let expression, let slot): row.values[slot] = try expression.value(in: row, &work)
+            case .filter(let expression): if try !expression.value(in: row, &work).isTrue { return }
             case .page(let page): if !page.contains(counts[index] - 1) { return }
             case .group(let grouper):
                 let before = grouper.footprintBytes
@@ -108,7 +110,7 @@ struct Pipeline {
         return rows
     }
 
-    /// Takes one step in the first stage that may still hold rows. Returns the bytes that have left it.
+    /// Takes one step in the first stage that may still hold rows. Returns the bytes that it has handled.
     private mutating func passOnRow() throws(SearchError) -> Int {
         var row: Row?
         switch stages[emptiedStageCount] {
@@ -122,10 +124,8 @@ struct Pipeline {
             emptiedStageCount += 1
             return 0
         }
-        let bytes = row.footprintBytes
-        heldBytes -= bytes
-        try add(row, toStage: emptiedStageCount + 1)
-        return bytes
+        heldBytes -= row.footprintBytes
+        return try add(row, toStage: emptiedStageCount + 1)
     }
 
     /// The number of results without the last sort and page. `matchCount` includes the rows that were never loaded.

@@ -41,7 +41,8 @@ public struct DocumentRules {
             guard let field = layout.schema.field(named: name), layout.schema.fields[field].isNumeric else { continue }
             row.values[slot] = row.values[slot]?.number.map(Value.number)
         }
-        if let filter, (try? filter.value(in: row))?.isTrue != true { return nil }
+        var work = RowWork(for: row)
+        if let filter, (try? filter.value(in: row, &work))?.isTrue != true { return nil }
         var traits = Traits()
         traits.language = languageSlot.flatMap { row.values[$0]?.text }.flatMap { try? Stemmer.language(named: $0) }
         traits.score = scoreSlot.flatMap { row.values[$0]?.number }.flatMap { $0.isFinite ? $0 : nil }

@@ -25,6 +25,7 @@ extension [UInt8] {
     }
 
     func changingCase(toUpper: Bool) -> [UInt8] {
+        if toUpper, allSatisfy({ $0 < 128 }) { return map { $0 &- 97 < 26 ? $0 &- 32 : $0 } }
         var result: [UInt8] = []
         var character = [UInt8](repeating: 0, count: 4)
         withView { text in
