@@ -16,6 +16,7 @@ enum DebianPackage {
         #else
             let architecture = "amd64"
         #endif
+        let debian = DebianRelease.linked
         return """
             Package: a2
             Version: \(Version.number)
@@ -23,7 +24,7 @@ enum DebianPackage {
             Maintainer: \(maintainer)
             Section: database
             Priority: optional
-            Depends: ca-certificates, libc6 (>= 2.36), libcurl4 (>= 7.88), libedit2, libgcc-s1, libluajit-5.1-2, liblzf1, libnghttp2-14, libssl3, libstdc++6, libstemmer0d, liburing2, libutf8proc2, libxxhash0, libyaml-0-2, libzstd1, zlib1g
+            Depends: ca-certificates, libc6 (>= \(debian.glibcVersion)), libcurl4 (>= 7.88), libedit2, libgcc-s1, libluajit-5.1-2, liblzf1, libnghttp2-14, libssl3, libstdc++6, libstemmer0d, liburing2, \(debian.utf8procPackage), libxxhash0, libyaml-0-2, libzstd1, zlib1g
             Description: Redis-compatible active-active database
              Every region accepts writes, and conflict-free replicated data types merge
              them. Start it with: systemctl enable --now a2

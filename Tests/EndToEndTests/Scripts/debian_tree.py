@@ -37,7 +37,7 @@ def base_tree():
     if os.path.exists(CACHE + ".packages") and open(CACHE + ".packages").read().strip() == packages:
         return CACHE
     sh(f"""rm -rf --one-file-system {CACHE} {CACHE}.packages
-        unshare --mount debootstrap --variant=minbase bookworm {CACHE}
+        unshare --mount debootstrap --variant=minbase $(. /etc/os-release; echo $VERSION_CODENAME) {CACHE}
         cd {CACHE}
         apt-config dump | {{ grep -i '^Acquire::https\\?::Proxy' || true; }} > etc/apt/apt.conf.d/proxy
         cp /etc/hosts etc/hosts

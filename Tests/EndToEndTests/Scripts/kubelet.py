@@ -38,7 +38,7 @@ def build_images():
     ulimits = " ".join("--ulimit {0}={1}:{1}".format(name, resource.getrlimit(kind)[1]) for name, kind in limits.items())
     libraries = " ".join(path[1:] for path in swift_libraries())
     sh(f"""tar -cf base.tar -C {base_tree()} . && {f"tar -rhf base.tar -C / {libraries}" if libraries else "true"}
-        {podman} import base.tar debian:12-slim
+        {podman} import base.tar $({BINARY} generate dockerfile | sed -n "s/^FROM //p")
         {BINARY} generate dockerfile --output image && strip -o image/a2 {BINARY}
         {podman} build --pull-never --isolation chroot --layers=false {ulimits} -t localhost/a2:test image
         tar -ch -C $(dirname $(command -v catatonit)) catatonit |

@@ -4,12 +4,12 @@ import A2Options
 public enum ContainerFiles {
     public static let dockerfile = #"""
         # Next to a binary from `swift build -c release --static-swift-stdlib`:  docker build -t a2:\#(Version.number) .
-        FROM debian:12-slim
+        FROM debian:\#(DebianRelease.linked.number)-slim
         # Versions are not pinned, so that each build gets Debian's security updates.
         # hadolint ignore=DL3008
         RUN apt-get update \
             && apt-get install -y --no-install-recommends ca-certificates curl libcurl4 libedit2 libluajit-5.1-2 \
-                liblzf1 libnghttp2-14 libssl3 libstemmer0d liburing2 libutf8proc2 libxxhash0 libyaml-0-2 libzstd1 zlib1g \
+                liblzf1 libnghttp2-14 libssl3 libstemmer0d liburing2 \#(DebianRelease.linked.utf8procPackage) libxxhash0 libyaml-0-2 libzstd1 zlib1g \
             && rm -rf /var/lib/apt/lists/* \
             && install -d -m 0700 -o 10001 -g 10001 /data
         COPY a2 /usr/local/bin/a2

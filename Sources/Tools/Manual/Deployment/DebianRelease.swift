@@ -1,0 +1,17 @@
+/// The Debian release for which `a2 generate` writes a package or an image.
+import A2OS
+
+public struct DebianRelease: Sendable {
+    let number: Int
+    public let glibcVersion: String
+    public let utf8procPackage: String
+
+    /// The release whose libraries this binary uses. It runs on no other, because their versions of utf8proc differ.
+    public static var linked: DebianRelease {
+        let maps = String(decoding: (try? Files.read("/proc/self/maps")) ?? [], as: UTF8.self)
+        let hasNewerLibrary = maps.split(separator: "/").contains { $0.hasPrefix("libutf8proc.so.3") }
+        return hasNewerLibrary
+            ? DebianRelease(number: 13, glibcVersion: "2.41", utf8procPackage: "libutf8proc3")
+            : DebianRelease(number: 12, glibcVersion: "2.36", utf8procPackage: "libutf8proc2")
+    }
+}
