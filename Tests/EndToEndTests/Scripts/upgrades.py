@@ -3,10 +3,11 @@
 The newer release is BINARY, which in a debug build stands in for the next one. The older release is A2_OLDER_BINARY,
 or else BINARY as it is."""
 import json, pathlib, struct, threading
-from nodes import *
+from backups import *
 
 OLDER = [os.path.abspath(os.environ.get("A2_OLDER_BINARY", BINARY))]
 NEWER = ["env", "A2TEST_NEXT_RELEASE=1", BINARY]
+COLD_KEYS = 2000
 
 
 def levels(nodes, field="a2_format_level"):
@@ -20,8 +21,9 @@ def files(node):
 class Load(threading.Thread):
     """The client of one node. It moves away while its own node restarts, and any error fails the test."""
 
-    def __init__(self, node):
+    def __init__(self, node, further_lines):
         super().__init__(daemon=True)
+        self.further_lines = further_lines
         self.node, self.rounds, self.failure, self.lock, self.client = node, 0, None, threading.Lock(), Client(node.port)
         self.is_away = False
         self.start()
@@ -34,12 +36,14 @@ class Load(threading.Thread):
             time.sleep(0.05)
 
     def write(self):
-        for line in f"INCR count:{self.rounds % 8}", "INCR strong:count", f"RPUSH list {self.node.number}:{self.rounds}":
+        name = f"{self.node.number}:{self.rounds}"
+        lines = [f"INCR count:{self.rounds % 8}", "INCR strong:count", f"RPUSH list {name}"]
+        for line in lines + [line.format(name=name, round=self.rounds % COLD_KEYS) for line in self.further_lines]:
             try:
                 reply = self.client(line)
             except redis.RedisError as error:
                 reply = repr(error)
-            if not isinstance(reply, int):
+            if isinstance(reply, str) or reply is None:
                 self.failure = f"node {self.node.number}: {line}: {reply}"
         self.rounds += 1
 
@@ -49,13 +53,19 @@ class Load(threading.Thread):
 
 
 class LoadedCluster(Cluster):
+    further_lines = []
+
     def __init__(self, flags):
         super().__init__(3, f"--log-segment-bytes 1mb --strong-timeout 35000 {flags}", peers="earlier", command=OLDER)
         first = self.nodes[0]
         self.wait_until_healthy()
         until(lambda: first.call("A2.KEYSPACE CREATE s PREFIX strong:") == b"OK" or first.call("A2.KEYSPACE OF strong:") == b"s")
         until(lambda: all(b"spare_nodes=1" in node.call("INFO strong") for node in self.nodes))
-        self.loads = [Load(node) for node in self.nodes]
+        self.fill()
+        self.loads = [Load(node, self.further_lines) for node in self.nodes]
+
+    def fill(self):
+        pass
 
     def wait_until_healthy(self):
         def is_healthy(node):
@@ -100,6 +110,49 @@ class LoadedCluster(Cluster):
             assert info(node)["a2_keys_diverged"] == "0"
 
 
+class FullCluster(LoadedCluster):
+    """Adds a tier, an index and backups. It takes the steps of the guide, with the tools of the newer release."""
+    further_lines = ["HSET doc:{name} title upgraded", "FT.SEARCH docs upgraded LIMIT 0 0", "GET cold:{round}"]
+
+    def __init__(self):
+        super().__init__("--copies 2 --tier-dir tier{number} --tier-size 256mb --maxmemory 24mb --backup-log-seconds 1")
+
+    @staticmethod
+    def cold_value(number):
+        return b"%08d" % number * 2500
+
+    def fill(self):
+        first = self.nodes[0]
+        assert first.call("FT.CREATE docs PREFIX 1 doc: SCHEMA title TEXT") == b"OK"
+        for number in range(COLD_KEYS):
+            until(lambda: first.call(f"SET cold:{number}", self.cold_value(number)) == b"OK")
+        until(lambda: all(int(info(node)["a2_tier_keys"]) > 0 for node in self.nodes))
+        os.mkdir("store")
+        self.store = os.path.abspath("store")
+        subprocess.run([*OLDER, *f"backup schedule {self.store} --unencrypted --node :{first.port}".split()], check=True)
+        self.time_of_older = moment()
+        await_backup(self.store)
+
+    def install(self, command, index, while_stopped=lambda node: None):
+        subprocess.run([*command, *self.nodes[index].flags, "--check-config"], check=True, capture_output=True)
+        super().install(command, index, while_stopped)
+        tool(f"status --wait 100s --node :{self.nodes[index].port}")
+
+    def check_data(self):
+        super().check_data()
+        await_backup(self.store)
+        earlier, latest = Node(number=4), Node(number=5)
+        tool(f"backup restore {self.store} --until {self.time_of_older} --into :{earlier.port}")
+        tool(f"backup restore {self.store} --into :{latest.port}")
+        count = sum(load.rounds for load in self.loads)
+        for node in *self.nodes, earlier, latest:
+            assert all(node.call(f"GET cold:{number}") == self.cold_value(number) for number in range(COLD_KEYS))
+            expected = 0 if node is earlier else count
+            until(lambda: node.call("FT.SEARCH docs upgraded LIMIT 0 0") == [expected])
+            assert node.call("LLEN list") == int(node.call("GET strong:count") or 0) == expected
+        print(count, "rounds of requests without an error")
+
+
 def refuse_older(node, old, new):
     before = files(node)
     refusal = subprocess.run([*OLDER, *node.flags], capture_output=True, text=True, timeout=50)
@@ -108,8 +161,7 @@ def refuse_older(node, old, new):
     assert files(node) == before
 
 
-def roll(flags):
-    cluster = LoadedCluster(flags)
+def roll(cluster):
     nodes = cluster.nodes
     old = levels(nodes)[0]
     cluster.install(NEWER, 0)
@@ -136,7 +188,7 @@ def roll(flags):
 
 
 def rolling():
-    nodes, old, new = roll("--region r{number}")
+    nodes, old, new = roll(LoadedCluster("--region r{number}"))
     assert new > old or "A2_OLDER_BINARY" in os.environ, "a debug build has to offer a further level"
     # A backup keeps its level, also through a restore.
     for line in f"snapshot save --node :{nodes[0].port} -o backup.a2s", "snapshot restore backup.a2s --data-dir data4":
@@ -147,7 +199,7 @@ def rolling():
 
 def rolling_spread():
     """Part of .ci/nightly: it waits for partitions to move."""
-    roll("--copies 2")
+    roll(FullCluster())
 
 
 run(globals())
