@@ -452,6 +452,12 @@ def replay(node, requests, is_pipelined):
             yield from (record.shown(record.read_reply(stream)) for _ in group)
 
 
+def conversations():
+    for name in sorted(name for name in os.listdir(TRANSCRIPTS) if name.endswith(".txt") and name not in TRANSCRIPTS_OF_ONE_NODE):
+        with open(os.path.join(TRANSCRIPTS, name)) as file:
+            yield name, [line.partition(" => ")[0] for line in file.read().splitlines() if line and line[0] != "#"]
+
+
 def transcripts():
     """All keys get one hash tag, which replies may repeat, so a node that runs the commands itself gives the expected
     replies. For spread data that is the home, whose stream IDs and rules for scripts differ from a single node's."""
@@ -470,9 +476,8 @@ def transcripts():
         return " ".join([name] + [tag + word if isinstance(keys, list) and word.encode() in keys else word for word in words])
 
     differences = []
-    for name in sorted(name for name in os.listdir(TRANSCRIPTS) if name.endswith(".txt") and name not in TRANSCRIPTS_OF_ONE_NODE):
-        with open(os.path.join(TRANSCRIPTS, name)) as file:
-            requests = [tagged(line.partition(" => ")[0]) for line in file.read().splitlines() if line and line[0] != "#"]
+    for name, requests in conversations():
+        requests = list(map(tagged, requests))
         in_one_keyspace = [request for request in requests if not re.match("MOVE |COPY .* DB ", request)]
         for place, node, reference, requests in ("forwarded", *spread.nodes, requests), ("strong", asked, local, in_one_keyspace):
             expected = list(replay(reference, requests, is_pipelined=False))
@@ -685,4 +690,5 @@ def cluster_clients():
     assert len(valkey.mget([f"v{n}" for n in range(10)])) == 10
 
 
-run(globals())
+if __name__ == "__main__":
+    run(globals())
