@@ -195,7 +195,11 @@ public struct ClaimJournal: ~Copyable {
         if isDrafting { intents.removeAll { $0.keyHash == hash && $0.kind == .granted } }
         for index in (max(start, end - Self.recentCount)..<end).reversed()
         where self[index].cell.key == hash && self[index].client == client && self[index].kind == .granted {
-            return !exchange(&self[index].isOpen, with: false)
+            // The compiler crashes on an inout access of this field under ThreadSanitizer.
+            var entry = self[index]
+            let wasOpen = exchange(&entry.isOpen, with: false)
+            self[index] = entry
+            return !wasOpen
         }
         return false
     }
