@@ -31,7 +31,9 @@ struct ServerPair {
     func expectSameAnswer(
         to bytes: [UInt8], closes: Bool = false, _ comment: Comment? = nil, location: SourceLocation = #_sourceLocation
     ) throws {
-        let expected = try ServerPair.answer(oracle, to: bytes, closes: closes)
+        // Redis 8 has reworded the error for HELLO without a login.
+        let expected = try ServerPair.answer(oracle, to: bytes, closes: closes).replacing(
+            "HELLO <proto> AUTH", with: "HELLO AUTH")
         #expect(!expected.hasPrefix("neither"), "redis, to \(escaped(bytes, limit: 200)): \(expected)")
         let actual = try ServerPair.answer(subject, to: bytes, closes: closes)
         #expect(actual == expected, comment ?? "\(escaped(bytes, limit: 200))", sourceLocation: location)

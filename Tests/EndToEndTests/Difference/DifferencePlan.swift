@@ -108,6 +108,8 @@ extension DifferenceRun {
         guard only.map({ !$0.isDisjoint(with: knownNames) }) ?? true else {
             throw TestSupportError("A2_DIFF_ONLY names no command of the comparison")
         }
+        let isOracleNewer =
+            try oracle.observer.call(bytes: [Array("INFO".utf8)]).string?.contains("redis_version:7.") == false
         var generator = CommandGenerator(seed: seed)
         var played = 0
         while played < commands, summary.findings.count < findings {
@@ -116,7 +118,8 @@ extension DifferenceRun {
             var history: [Step] = []
             let apart = lastDigitDifferences + intendedRefusals
             while history.count < DifferenceRun.segmentSteps, played + history.count < commands {
-                let batch = try adapt(DifferencePlan.allowed(generator.nextBatch(), only: only))
+                let steps = generator.nextBatch().filter { !isOracleNewer || !$0.hasChangedInRedis8 }
+                let batch = try adapt(DifferencePlan.allowed(steps, only: only))
                 let found = try play(batch, offset: history.count)
                 history += batch
                 if let found {

@@ -68,6 +68,21 @@ struct IntendedDifference: Sendable {
             commands: "Scores of sorted sets", difference: "`0.1` where Redis 7.0 says `0.10000000000000001`.",
             reason: "The same number, spelled as Redis 7.2 does."),
         IntendedDifference(
+            commands: "Coordinates of the GEO commands", difference: "They have 17 decimals, where Redis 8 has fewer.",
+            reason: "The same number, spelled as Redis 7 does.",
+            allows: { command, expected, actual in
+                let isGeo = command.first?.prefix(3).map { $0 | 0x20 } == Array("geo".utf8)
+                return isGeo && expected.typeName == actual.typeName
+                    && expected.leaves.elementsEqual(actual.leaves) { shortest, full in
+                        shortest == full
+                            || (full.split(separator: ".").last?.count ?? 0) > 12
+                                && abs((Double(shortest) ?? .nan) - (Double(full) ?? .nan)) < 1e-16
+                    } && expected.leaves != actual.leaves
+            }),
+        IntendedDifference(
+            commands: "Hexadecimal scores and those with a leading space; LREM with the count -9223372036854775808",
+            difference: "Accepted, where Redis 8 refuses them.", reason: "a2 follows Redis 7.0."),
+        IntendedDifference(
             commands: "ZRANK, ZREVRANK with a third argument", difference: "WITHSCORE is an option.",
             reason: "a2 follows Redis 7.2."),
         IntendedDifference(

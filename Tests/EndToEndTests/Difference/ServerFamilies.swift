@@ -6,7 +6,7 @@ let connectionFamilies: [CommandFamily] = [
     .exact(5) { $0.chance(50) ? words("PING") : words("PING") + [$0.value()] },
     .exact(5) { words("ECHO") + [$0.value()] },
     .exact(2) { words($0.choose(["AUTH x", "AUTH default x", "AUTH nosuch x", "AUTH a b c", "AUTH nosuch"])) },
-    .compared(3, .map(loose: ["version", "id"])) { generator in
+    .compared(3, .map(loose: ["version", "id", "modules"])) { generator in
         let line = generator.choose([
             "HELLO", "HELLO 2", "HELLO 3", "HELLO 3", "HELLO 4", "HELLO 1", "HELLO abc", "HELLO 3 SETNAME n1",
             "HELLO 2 AUTH default x", "HELLO 3 AUTH nosuch x", "HELLO 3 AUTH default", "HELLO 3 nosuch",
