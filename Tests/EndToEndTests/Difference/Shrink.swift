@@ -36,7 +36,26 @@ struct Shrinker {
             }
             if size > 1 { size = max(1, size / 2) } else if !dropped { break }
         }
+        while let smaller = try withoutPair(best, like: mismatch) {
+            best = smaller.units
+            found = smaller.found
+        }
         return (best.flatMap { $0 }, found)
+    }
+
+    /// Some steps can only go together, such as MULTI and its EXEC, or the SELECT of each connection.
+    private func withoutPair(_ units: [[Step]], like mismatch: Mismatch) throws
+        -> (units: [[Step]], found: Mismatch)?
+    {
+        for second in units.indices.dropLast() {
+            for first in 0..<second where !deadline.hasPassed {
+                var candidate = units
+                candidate.remove(at: second)
+                candidate.remove(at: first)
+                if let found = try replay(candidate, like: mismatch) { return (candidate, found) }
+            }
+        }
+        return nil
     }
 
     private func isContext(_ step: Step) -> Bool {
