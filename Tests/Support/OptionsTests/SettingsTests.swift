@@ -189,6 +189,27 @@ import Testing
         }
     }
 
+    @Test("With the generated JSON, memory-limit still implies maxmemory and the shares")
+    func generatedJSONKeepsImpliedLimits() throws {
+        let flags = ["--memory-limit", "256mb"]
+        let arguments = try ParsedArguments(.serve, flags)
+        let file = ConfigurationFile(path: "a2.json", text: Settings.generatedConfiguration(.json))
+        let settings = try Settings.load(flags: arguments.options, environment: [:], file: file).settings
+        let expected = try load(flags)
+        #expect(settings.integer(.maxmemory) == expected.integer(.maxmemory))
+        for consumer in MemoryShares.Consumer.allCases {
+            #expect(settings.memoryShares.bytes(for: consumer) == expected.memoryShares.bytes(for: consumer))
+        }
+    }
+
+    @Test("A rewritten file keeps a maxmemory of 0, for which memory-limit would imply another")
+    func rewritingKeepsUnlimitedMaxmemory() throws {
+        let old = "[memory]\nmemory-limit = '1gb'\n"
+        let settings = try load(toml: old).changed([("maxmemory", "0")]).settings
+        let new = try ConfigurationFile(path: "a2.toml", text: old).rewritten(with: settings)
+        #expect(try load(toml: new).integer(.maxmemory) == 0)
+    }
+
     @Test("The report parses in both forms, names sources and hides secrets")
     func reports() throws {
         let settings = try load(["--requirepass", "hunter2"], toml: "port = 7")

@@ -1,10 +1,5 @@
 /// A node with TLS takes passwords in plain text on its HTTP and gRPC ports only if the operator has chosen that.
 
-extension Option {
-    /// Whether the default value counts as a choice when it is given. Generated files must neither drop nor invent it.
-    public var isChoiceOfEncryption: Bool { self == .httpTLS || self == .grpcTLS }
-}
-
 extension Settings {
     public func requireChoiceOfEncryption() throws(SettingsError) {
         guard integer(.tlsPort) != 0 else { return }

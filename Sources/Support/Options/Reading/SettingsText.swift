@@ -24,6 +24,16 @@ extension OptionRow {
     }
 }
 
+extension Option {
+    /// Whether the default value counts as a choice when it is given. Generated files must neither drop nor invent it.
+    public var isChoiceWhenGiven: Bool {
+        switch self {
+        case .httpTLS, .grpcTLS, .maxmemory, .backlogBytes, .peerBufferBytes, .scriptMemoryMax: true
+        default: false
+        }
+    }
+}
+
 extension Settings {
     /// The output of `--generate-config`: every option in its table with its default, commented out except in JSON.
     public static func generatedConfiguration(_ format: ConfigurationFormat) -> String {
@@ -32,10 +42,10 @@ extension Settings {
         }
         if format == .json {
             let members = tables.map { table in
-                // Setting one of these, even to its default, opens the peer port or allows plain text.
+                // Setting one of these three, even to its default, opens the peer port.
                 let lines = table.rows.map { row in
                     let isUnset =
-                        [.peer, .peerPort, .advertise].contains(row.option) || row.option.isChoiceOfEncryption
+                        [.peer, .peerPort, .advertise].contains(row.option) || row.option.isChoiceWhenGiven
                     return "    \"\(row.name)\": \(isUnset ? "null" : row.literal(row.defaultValue))"
                 }
                 return "  \"\(table.name)\": {\n\(lines.joined(separator: ",\n"))\n  }"
@@ -123,11 +133,16 @@ extension ConfigurationFile {
                 edits.append((member.valueBytes, row.literal(settings[row.option])))
             }
         }
+        func isNeeded(_ row: OptionRow) -> Bool {
+            if settings[row.option] != row.defaultValue { return true }
+            // A node with a tier would not start with a maxmemory of 0.
+            return row.option == .maxmemory ? settings.text(.tierDir).isEmpty : row.option.isChoiceWhenGiven
+        }
         var sectionsAdded = ""
         for section in OptionTable.sections {
             let missing = OptionTable.rows.filter {
                 $0.section == section && !present.contains($0.name) && settings.source(of: $0.option) == .configSet
-                    && settings[$0.option] != $0.defaultValue
+                    && isNeeded($0)
             }
             if missing.isEmpty { continue }
             let lines = missing.map { "\($0.name) = \($0.literal(settings[$0.option]))" }

@@ -223,7 +223,7 @@ struct NodeSetup {
         var text = "# Written by a2 cluster. See a2.toml(5) for all options.\n"
         for section in OptionTable.sections {
             let rows = OptionTable.rows.filter { row in
-                let isChosen = row.option.isChoiceOfEncryption && settings.source(of: row.option) != .standard
+                let isChosen = row.option.isChoiceWhenGiven && settings.source(of: row.option) != .standard
                 return row.section == section && !row.isCommandLineOnly && !row.isSecret
                     && (isChosen || settings[row.option] != row.defaultValue)
             }
