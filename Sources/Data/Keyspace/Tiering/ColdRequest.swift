@@ -76,11 +76,9 @@ extension Partition {
 }
 
 /// A position in the tables of a partition.
-struct TablePosition: Comparable, Sendable {
+struct TablePosition: Sendable {
     var database = 0
     var hash: UInt64 = 0
-
-    static func < (left: Self, right: Self) -> Bool { (left.database, left.hash) < (right.database, right.hash) }
 
     /// Visits the stubs of one bucket, and moves past it. The position must not be at the end.
     mutating func visitStubs(in partition: UnsafeMutablePointer<Partition>, _ body: (Entry) -> Void) {
