@@ -7,6 +7,7 @@
 ///     log/            00000001.a2l …; `next`, preallocated; `synced`, see `SyncMark`
 ///     snapshot/       00000001.a2s …
 ///     strong/         a folder for each strong keyspace, see `StrongFormat`
+///     backup          how far its backups have got, see `BackupState`
 ///
 /// The identity is created last and marks a new directory as complete. After an earlier crash, the next start finishes
 /// it.

@@ -1,4 +1,4 @@
-// Signed HTTP requests to an S3 store, by libcurl.
+// HTTP requests to an S3 store and to the services that issue its keys, by libcurl.
 #pragma once
 
 #include <stdbool.h>
