@@ -58,10 +58,7 @@ struct Pipeline {
             case .apply(let expression, let slot): row.values[slot] = try expression.value(in: row, &work)
             case .filter(let expression): if try !expression.value(in: row, &work).isTrue { return }
             case .page(let page): if !page.contains(counts[index] - 1) { return }
-            case .group(let grouper):
-                let before = grouper.footprintBytes
-                try Self.add(row, expanding: grouper.keySlots[...], to: grouper)
-                return try hold(bytes: grouper.footprintBytes - before)
+            case .group(let grouper): return try add(row, expanding: grouper.keySlots[...], to: grouper)
             case .sort(let sorter):
                 let before = sorter.footprintBytes
                 sorter.add(row)
@@ -73,7 +70,7 @@ struct Pipeline {
     }
 
     /// A row that is grouped by lists joins a group for each combination of their elements.
-    private static func add(_ row: Row, expanding slots: ArraySlice<Int>, to grouper: Grouper, copies: Int = 1)
+    private mutating func add(_ row: Row, expanding slots: ArraySlice<Int>, to grouper: Grouper, copies: Int = 1)
         throws(SearchError)
     {
         for (place, slot) in zip(slots.indices, slots) {
@@ -86,7 +83,9 @@ struct Pipeline {
             }
             return
         }
+        let before = grouper.footprintBytes
         grouper.add(row)
+        try hold(bytes: grouper.footprintBytes - before)
     }
 
     private mutating func hold(bytes: Int) throws(SearchError) {
