@@ -114,7 +114,7 @@ extension ClusterReport.Peer {
     /// The links of a killed node end at once, seconds before it is suspected.
     fileprivate var isUp: Bool {
         health == PeerCondition.unreachable.name
-            || health == PeerCondition.alive.name && (outgoing == .up || incoming != .down)
+            || health == PeerCondition.alive.name && hasAnyLink
     }
 }
 
