@@ -1,4 +1,4 @@
-/// FT.SEARCH, FT.AGGREGATE and its cursors.
+/// FT.SEARCH, FT.AGGREGATE and its cursors, FT.EXPLAIN, FT.TAGVALS, FT.MGET and FT.DEL.
 import A2Base
 import A2Commands
 import A2Keyspace

@@ -1,4 +1,4 @@
-/// The thread for long scripts and copies, so that they stall no loop.
+/// The thread for long scripts, copies and JSON paths, so that they stall no loop.
 ///
 /// A loop rolls such a script back and hands over its command, the EVAL or the enclosing EXEC. This thread reserves the
 /// script's partitions with every loop and only then locks them, so no loop ever blocks on a lock that a long script
