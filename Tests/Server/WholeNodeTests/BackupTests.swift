@@ -265,6 +265,19 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A store that refuses deletions still gets full backups") func refusedDeletion() {
+        simulate(single) { cluster in
+            let run = "run --node \(cluster[1].machine.host):6379"
+            cluster.scheduleBackups()
+            for _ in 0..<3 { cluster.expectTool(run, saying: "complete") }
+            cluster.pass(milliseconds: 4000)
+            cluster.store.keepsObjects = true
+            cluster.ask(cluster[1], "CONFIG SET backup-keep-seconds 1")
+            cluster.expectTool(run, saying: "complete")
+            cluster.wait { cluster[1].hasLogged("a step of the backup has failed") ? nil : "no deletion has failed" }
+        }
+    }
+
     @Test("A node finds its damaged object, and a restore uses the other copies") func damage() {
         simulate(three) { cluster in
             cluster.scheduleBackups()

@@ -114,6 +114,7 @@ extension SimProcess {
 
     public func remove(_ path: String) -> Int32 {
         if (try? disk(of: path).list(plain(path)))?.isEmpty == false { return -ENOTEMPTY }
+        if store(of: path)?.keepsObjects == true, !path.hasSuffix(".tmp") { return -EACCES }
         return status { try reach(path).remove(plain(path)) }
     }
 

@@ -17,6 +17,8 @@ public final class SimStore {
     public var trouble: (kind: Trouble, machine: Int?)? {
         didSet { disk.capacityBytes = trouble?.kind == .full ? disk.usedBytes : .max }
     }
+    /// Complete objects cannot be deleted.
+    public var keepsObjects = false
     private var lateObjects: [(path: String, bytes: [UInt8])] = []
 
     public init() { try? disk.makeDirectory(Self.path, permissions: 0) }

@@ -128,6 +128,7 @@ final class BackupThread {
         let review = Result {
             try upkeep.reviewIfDue(isUrgent: isFullDue, currentID: writer?.index.id, unixMilliseconds: readClock())
         }
+        let removal = Result { try upkeep.removeExpired() }
         try shipIfDue(isRequested: request != servedRequest)
         try review.get()
         if isFullDue {
@@ -135,6 +136,8 @@ final class BackupThread {
             servedRequest = request
             noteOutcome(of: request, failure: nil)
         }
+        // An object that cannot be deleted must not prevent new backups.
+        try removal.get()
         guard let current = writer?.index,
             let damaged = try upkeep.checkIfDue(current, meanwhile: { try shipIfDue() })
         else { return }

@@ -48,7 +48,11 @@ final class BackupUpkeep {
                     .filter { $0 != currentID }.flatMap(catalog.beginDeletion)[...]
             }
         }
-        // For half a second at a time, so that shipments continue. After a failure, the next review tries again.
+    }
+
+    /// For half a second at a time, so that shipments continue. After a failure, the next review tries again.
+    func removeExpired() throws {
+        let now = SystemClock.monotonicMilliseconds
         var rest = exchange(&expiredObjects, with: [])
         while SystemClock.monotonicMilliseconds < now + 500, let name = rest.popFirst() { try store.remove(name) }
         expiredObjects = rest
