@@ -262,6 +262,7 @@ def without_unblock():
     client, waits = move.nodes[0].call, {"BLPOP jobs 0": "RPUSH jobs one", "XREAD BLOCK 0 STREAMS log $": "XADD log * f one"}
     start = time.monotonic()
     expect([client("BLPOP jobs 0.7"), time.monotonic() - start >= 0.7, client("BLPOP jobs -1")], [None, True, "timeout is negative"])
+    expect(client("XREAD BLOCK -1000000 STREAMS log 0"), "timeout is negative")
     for _ in range(8):
         (leaving := Client(move.nodes[0].port)).send("BLPOP left 0")
         until(lambda: b"blocked_clients:1" in client("INFO clients"))

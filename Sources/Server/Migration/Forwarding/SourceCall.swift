@@ -93,8 +93,10 @@ struct SourceCall {
         }
         let keys = arguments.streamKeys
         let option = (0..<max(keys.lowerBound - 1, 0)).last { arguments.isWord($0, "block") }
-        timeoutMilliseconds = option.flatMap { arguments[$0 + 1].canonicalInteger } ?? 0
-        if let option, (arguments[option + 1].canonicalInteger ?? -1) >= 0 { shortWait = (option + 1, "100") }
+        if let option, let milliseconds = arguments[option + 1].canonicalInteger, milliseconds >= 0 {
+            timeoutMilliseconds = milliseconds
+            shortWait = (option + 1, "100")
+        }
         guard flags.contains(.readOnly) else { return }
         streamEnds = keys.map { (id: $0 + keys.count, key: $0) }.filter { arguments.isWord($0.id, "$") }
     }
