@@ -154,7 +154,7 @@ extension ClientSockets {
         if connection.pointee.waitTraits.delaysClose { return false }
         if connection.pointee.closesAfterReply { return true }
         return !connection.pointee.isSuspended && !connection.pointee.isBackpressured
-            && !connection.pointee.runsOnceSent
+            && !connection.pointee.runsOnceSent && !connection.pointee.isReady
     }
 
     // MARK: Pushes
