@@ -91,7 +91,7 @@ struct NotificationProof {
         while true {
             let key = "a2-event-test-\(number)"
             let slot = key.withBytes(Slots.slot)
-            if shard.slots.isEmpty || shard.slots.contains(where: { $0 ~= slot }) { return key }
+            if shard.slots.contains(where: { $0 ~= slot }) { return key }
             number &+= 1
         }
     }
