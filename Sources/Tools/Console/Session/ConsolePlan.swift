@@ -104,6 +104,7 @@ struct ConsolePlan {
 
     /// Whether the first operand is a node. With --eval it is a key, which may look like HOST:PORT.
     private func namesNode(_ operand: String, _ arguments: ParsedArguments) -> Bool {
+        if ConsoleMain.printsView(arguments.invoked) { return true }
         if nodes.find(operand) != nil || operand.contains("://") { return true }
         if arguments.has("eval") { return false }
         if Endpoint.isAddress(operand) { return true }
@@ -163,8 +164,10 @@ struct ConsolePlan {
         return words[0]
     }
 
-    private mutating func read(view: String, _ arguments: ParsedArguments, _ operands: [String]) throws {
-        if let node = operands.first { throw arguments.usage("'\(node)' is neither an address nor the name of a node") }
+    private mutating func read(view: String, _ arguments: ParsedArguments) throws {
+        if !arguments.operands.isEmpty, arguments.has("node") || arguments.has("uri") {
+            throw arguments.usage("give the node either as an operand or with a flag, not both")
+        }
         let flags = try ["interval", "timeout", "wait"].compactMap { flag in
             try arguments.duration(flag).map { " --\(flag) \($0.milliseconds)ms" }
         }
@@ -172,7 +175,7 @@ struct ConsolePlan {
     }
 
     private mutating func readWay(_ arguments: ParsedArguments, _ operands: [String]) throws {
-        if let view = ConsoleMain.views[arguments.invoked.path] { return try read(view: view, arguments, operands) }
+        if let view = ConsoleMain.views[arguments.invoked.path] { return try read(view: view, arguments) }
         let modes = ConsoleMode.allCases.filter { arguments.has($0.rawValue) }
         let lines = arguments.values("command")
         if modes.count > 1 {
