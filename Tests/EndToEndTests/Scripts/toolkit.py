@@ -84,7 +84,7 @@ def named_connections():
         assert laptop(f"a2 console {form} GET k") == "v" and "node-2" in laptop(f"a2 inspect node {form}"), form
     assert "node-2" in laptop(f"a2 inspect node localhost -p {plain.port}")
     assert "not both" in laptop("a2 status plain --node default", 2)
-    for tool in "console", "inspect node", "bench run -n 1":
+    for tool in "console", "inspect node", "status --node default", "bench run -n 1":
         assert "WRONGPASS" in laptop(f"a2 {tool} -a wrong" + " PING" * (tool == "console"), 4), tool
     laptop("a2 bench run -t ping -n 10 -c 1")
 

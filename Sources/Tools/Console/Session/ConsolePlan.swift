@@ -78,7 +78,9 @@ struct ConsolePlan {
         if let password = try password(arguments, environment) {
             let isFromFlag = ["password", "password-file", "askpass", "user"].contains(where: arguments.has)
             if isFromFlag || endpoint.password == nil { endpoint.password = password }
-            for index in givenNodes.indices where givenNodes[index].password == nil {
+            let replacesSaved = isFromFlag && ConsoleMain.printsView(arguments.invoked)
+            for (index, node) in givenNodes.enumerated() where node.password == nil || replacesSaved && node.name != nil
+            {
                 givenNodes[index].password = password
                 givenNodes[index].user = endpoint.user
             }
