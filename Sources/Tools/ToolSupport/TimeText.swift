@@ -17,22 +17,23 @@ public enum TimeText {
 
     private static let dayMilliseconds: Int64 = 86_400_000
 
-    /// The value of a flag as Unix milliseconds, not later than `now`.
-    public static func past(_ text: String, flag: String, now: Int64) throws(UsageError) -> Int64 {
+    /// The value of a flag, or else of the operand TIME, as Unix milliseconds, not later than `now`.
+    public static func past(_ text: String, flag: String?, now: Int64) throws(UsageError) -> Int64 {
+        let name = flag.map { "--" + $0 } ?? "TIME"
         guard let time = Int64(text) ?? age(text).map({ now - $0 }) ?? clock(text, now: now) else {
             // A guessed time zone could be hours off and still look right.
             if clock(text + "Z", now: now) != nil {
                 throw UsageError(
-                    "--\(flag) \(text) needs a time zone, as \(text)Z for UTC or \(text)+01:00; now is \(utc(now))")
+                    "\(name) \(text) needs a time zone, as \(text)Z for UTC or \(text)+01:00; now is \(utc(now))")
             }
             throw UsageError(
-                "--\(flag) takes a time as 10m (ago), 02:14Z, \(utc(now)) or Unix milliseconds, not '\(text)'")
+                "\(name) must be a time such as 10m (ago), 02:14Z, \(utc(now)) or Unix milliseconds, not '\(text)'")
         }
         if Int64(text) != nil, time < Stamp.epochMilliseconds {
             throw UsageError(
-                "--\(flag) \(text): a number is Unix milliseconds, as \(now); an age needs its unit, as 10m")
+                "\(name) \(text): a number is Unix milliseconds, as \(now); an age needs its unit, as 10m")
         }
-        guard time <= now else { throw UsageError("--\(flag) \(text) is in the future; now is \(utc(now))") }
+        guard time <= now else { throw UsageError("\(name) \(text) is in the future; now is \(utc(now))") }
         return time
     }
 

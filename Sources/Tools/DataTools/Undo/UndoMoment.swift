@@ -1,4 +1,4 @@
-/// The point that `--until` names: a time, a flush in the log, or one write of one key.
+/// The point that `a2 undo` or `--until` names: a time, a flush in the log, or one write of one key.
 
 import A2Base
 import A2Consensus
@@ -52,7 +52,7 @@ struct UndoMoment {
                 self = .write(stamp, partition: keys.partitions.lowerBound)
             } else {
                 self = .time(
-                    unixMilliseconds: try TimeText.past(text, flag: "until", now: SystemClock.wallMilliseconds))
+                    unixMilliseconds: try TimeText.past(text, flag: nil, now: SystemClock.wallMilliseconds))
             }
         }
     }

@@ -19,7 +19,7 @@ struct UndoTarget {
         connection = try NodeAccess.connect(address, tool.arguments)
         guard connection.endpoint.database == 0 else {
             throw UsageError(
-                "keys are restored into their original databases: omit the number from --into, and select databases with --db"
+                "keys are restored into their original databases: omit the number from the URI, and select databases with --db"
             )
         }
         info = try connection.info("default")
@@ -53,7 +53,7 @@ struct UndoTarget {
 
     private func fullDisk(in info: InfoText) -> String? {
         info["a2_disk_full"] == "1"
-            ? "the disk of \(connection.endpoint) is full: free space, or choose another node with --into" : nil
+            ? "the disk of \(connection.endpoint) is full: free space, or choose another node" : nil
     }
 
     /// The reason the undo would fail partway, or nil.
@@ -61,7 +61,7 @@ struct UndoTarget {
         let info = try connection.info()
         let name = "\(connection.endpoint)"
         if let fullDisk = fullDisk(in: info) { return fullDisk }
-        if info["loading"] == "1" { return "\(name) is still loading: wait, or choose another node with --into" }
+        if info["loading"] == "1" { return "\(name) is still loading: wait, or choose another node" }
         if let gate = info["a2_write_gate"], !gate.isEmpty { return "\(name) rejects writes: \(gate)" }
         if try connection.call("SELECT", "\(plan.highestDatabase)", timeoutMilliseconds: 30_000).isError {
             return "\(name) has no database \(plan.highestDatabase): choose another with --db"
