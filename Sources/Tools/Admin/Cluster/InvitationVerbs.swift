@@ -36,7 +36,8 @@ enum InvitationVerbs {
 
     static func replace(_ tool: Tool) throws -> Int32 {
         let host = try InvitingNode()
-        let survey = try MemberSurvey(host.endpoint)
+        let first = try MemberSurvey(host.endpoint)
+        let survey = try first.withoutStaleLinks(to: first.member(tool.arguments.operands[0]).id)
         let old = try survey.member(tool.arguments.operands[0])
         if let sign = survey.signOfLife(of: old) { throw ToolFailure.refused(sign + ". Nothing was changed") }
         tool.note(

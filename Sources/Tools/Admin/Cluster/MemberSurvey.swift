@@ -85,6 +85,22 @@ struct MemberSurvey {
         (member.peers + reports(on: member)).contains(where: \.isConnected)
     }
 
+    /// The peers of a node that has just died may report links to it for this long.
+    private static let staleLinkMillisecondsMax: Int64 = 6000
+
+    /// Repeats the survey while that member has links but does not answer.
+    func withoutStaleLinks(to id: Int) throws -> MemberSurvey {
+        let deadline = SystemClock.monotonicMilliseconds + Self.staleLinkMillisecondsMax
+        var survey = self
+        while let found = survey.members.first(where: { $0.id == id }), found.reading == nil, survey.hasLink(found),
+            SystemClock.monotonicMilliseconds < deadline, let endpoint = first.endpoint
+        {
+            MachineFacts.pause(milliseconds: 500)
+            survey = try MemberSurvey(endpoint)
+        }
+        return survey
+    }
+
     /// Members that answer neither this client nor a peer.
     var unreachable: [SurveyedMember] { members.filter { $0.reading == nil && !hasLink($0) } }
 

@@ -214,33 +214,21 @@ enum RemoveVerb {
         return witness
     }
 
-    /// The peers of a node that has just died may report links to it for this long.
-    private static let staleLinkMillisecondsMax: Int64 = 6000
-
     /// A node that is only restarting must not be expelled, so this waits for the failure detector.
     private static func surveyOnceGivenUp(_ member: SurveyedMember, _ first: MemberSurvey, _ tool: Tool) throws
         -> MemberSurvey
     {
         let deadline = SystemClock.monotonicMilliseconds + detectionMillisecondsMax
-        let linkDeadline = SystemClock.monotonicMilliseconds + staleLinkMillisecondsMax
-        var survey = first
+        var survey = try first.withoutStaleLinks(to: member.id)
         while true {
-            let surveyed = try survey.member("\(member.id)")
-            let sign = survey.signOfLife(of: surveyed)
-            if let sign {
-                guard surveyed.reading == nil, survey.hasLink(surveyed),
-                    SystemClock.monotonicMilliseconds < linkDeadline
-                else {
-                    throw refusal(sign)
-                }
-            }
+            if let sign = survey.signOfLife(of: try survey.member("\(member.id)")) { throw refusal(sign) }
             if let other = survey.unreachable.first(where: { $0.id != member.id }), !tool.has("force") {
                 throw refusal(
                     "\(other.name) is unreachable too, so this side may be the one that has lost its network. "
                         + "\(other.name) may also have writes of \(member.name) that no other member has. Bring it back "
                         + "first, or add --force if both are lost")
             }
-            if sign == nil, survey.reports(on: member).allSatisfy(\.isGivenUp) { return survey }
+            if survey.reports(on: member).allSatisfy(\.isGivenUp) { return survey }
             guard SystemClock.monotonicMilliseconds < deadline, let endpoint = survey.first.endpoint else {
                 throw refusal("some member still hears from \(member.name)")
             }
