@@ -45,11 +45,9 @@ public struct NodeReading: Equatable {
     var clockOffsetMilliseconds: Double?
     var uptimeSeconds: Int64 = 0
     var operationsPerSecond: Int64 = 0
-    var commandsTotal: Int64 = 0
     public var clients: Int64 = 0
     var usedBytes: Int64 = 0
     var keys: Int64 = 0
-    var framesTotal: Int64 = 0
     var windowCapacityBytes: Int64 = 0
     /// The age of the stable cut: every member has all older writes.
     var stableMilliseconds: Int64 = 0
@@ -240,10 +238,8 @@ extension NodeReading {
         }
         uptimeSeconds = number("uptime_in_seconds")
         operationsPerSecond = number("instantaneous_ops_per_sec")
-        commandsTotal = number("total_commands_processed")
         clients = number("connected_clients")
         usedBytes = number("used_memory")
-        framesTotal = number("a2_frames_total")
         windowCapacityBytes = number("a2_window_capacity_bytes")
         stableMilliseconds = number("a2_stable_ms")
         writeGate = fields["a2_write_gate"] ?? ""
