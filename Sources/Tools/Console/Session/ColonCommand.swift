@@ -1,6 +1,6 @@
 /// The console's own commands, such as `:set` and `:help`, typed or given with -c.
 ///
-/// To add one, add a row in Options/ConsoleCommands and its action here. The cluster views have their own table.
+/// To add one, add a row in `ConsoleCommand.own` and its action here. The cluster views have their own table.
 import A2Base
 import A2Health
 import A2OS

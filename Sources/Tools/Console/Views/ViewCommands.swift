@@ -1,6 +1,6 @@
 /// The views as commands: `:lag`, `:digest --partitions` and the like, typed or given with -c.
 ///
-/// To add one, add a row to Options/ConsoleCommands and one here, and either a `Survey` or a query in
+/// To add one, add a row to `ConsoleCommand.views` and one here, and either a `Survey` or a query in
 /// `ClusterQuestions` with its view. All take --json and --timeout.
 import A2Base
 import A2OS
