@@ -263,6 +263,8 @@ def without_unblock():
     start = time.monotonic()
     expect([client("BLPOP jobs 0.7"), time.monotonic() - start >= 0.7, client("BLPOP jobs -1")], [None, True, "timeout is negative"])
     expect(client("XREAD BLOCK -1000000 STREAMS log 0"), "timeout is negative")
+    client("XGROUP CREATE named block $ MKSTREAM")
+    expect(client("XREADGROUP GROUP block 0 STREAMS named >"), None)
     for _ in range(8):
         (leaving := Client(move.nodes[0].port)).send("BLPOP left 0")
         until(lambda: b"blocked_clients:1" in client("INFO clients"))

@@ -7,20 +7,28 @@ import A2RESP
 extension CommandReach {
     public static func mayBlock(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
         guard command.pointee.flags.contains(.blocking) else { return false }
-        return !command.pointee.flags.contains(.blocksByOption) || hasStreamOption("block", arguments)
+        return !command.pointee.flags.contains(.blocksByOption) || arguments.streamOption("block") != nil
     }
 
     /// Whether a blocked client can become ready without a write, as pending entries grow idle.
     public static func waitsForTime(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
-        command.pointee.flags.contains(.blocksByOption) && hasStreamOption("claim", arguments)
-    }
-
-    private static func hasStreamOption(_ word: StaticString, _ arguments: Arguments) -> Bool {
-        (0..<arguments.streamKeys.lowerBound).contains { arguments.isWord($0, word) }
+        command.pointee.flags.contains(.blocksByOption) && arguments.streamOption("claim") != nil
     }
 }
 
 extension Arguments {
+    /// The index of the last such option of XREAD or XREADGROUP. A group or a consumer may have the name of an option.
+    public func streamOption(_ word: StaticString) -> Int? {
+        let end = streamKeys.lowerBound - 1
+        var found: Int?
+        var index = 1
+        while index < end {
+            if isWord(index, word) { found = index }
+            index += isWord(index, "group") ? 3 : 1
+        }
+        return found
+    }
+
     /// The destination of MOVE or COPY. The handler rejects an invalid one.
     public func otherDatabase(for reach: CommandReach) -> Int? {
         namedDatabase(for: reach).flatMap { $0 < Limits.databasesMax ? $0 : nil }

@@ -92,7 +92,7 @@ struct SourceCall {
             return
         }
         let keys = arguments.streamKeys
-        let option = (0..<max(keys.lowerBound - 1, 0)).last { arguments.isWord($0, "block") }
+        let option = arguments.streamOption("block")
         if let option, let milliseconds = arguments[option + 1].canonicalInteger, milliseconds >= 0 {
             timeoutMilliseconds = milliseconds
             shortWait = (option + 1, "100")
