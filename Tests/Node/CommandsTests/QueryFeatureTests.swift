@@ -47,6 +47,16 @@ import Testing
         #expect(reply(terms.map { "FILTER " + $0 }.joined(separator: " ")).hasPrefix("-OOM"))
     }
 
+    @Test("Grouping by lists cannot multiply a large field without limit") func groupWork() {
+        _ = harness.line("FT.CREATE i SCHEMA t TEXT")
+        let list = Array(repeating: "x", count: 64).joined(separator: ",")
+        _ = harness.line("HSET d list \(list) t " + String(repeating: "a", count: 10_000))
+        let start = "FT.AGGREGATE i * LOAD 2 @t @list APPLY split(@list) AS a APPLY split(@list) AS b GROUPBY "
+        #expect(harness.line(start + "2 @a @b REDUCE COUNT 0").contains("4096"))
+        #expect(harness.line(start + "3 @a @b @t").hasPrefix("-OOM"))
+        #expect(harness.line(start + "2 @a @b REDUCE COUNT_DISTINCT 1 @t").hasPrefix("-OOM"))
+    }
+
     @Test("A document has its own language, score and payload") func traits() {
         _ = harness.line("FT.CREATE i LANGUAGE_FIELD l SCORE_FIELD s PAYLOAD_FIELD p SCHEMA t TEXT")
         _ = harness.line("HSET de t Kinder l german s 0.5 p note")

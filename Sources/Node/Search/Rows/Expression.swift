@@ -70,15 +70,15 @@ indirect enum Expression {
     }
 }
 
-/// Counts the values that the expressions read and compute for one row. A row is never interrupted, so without a limit a
-/// short query could multiply a field until the node has neither time nor memory left.
+/// Counts the values that expressions and groups read and compute for one row. A row is never interrupted, so without a
+/// limit a short query could multiply a field until the node has neither time nor memory left.
 struct RowWork {
     private(set) var bytes = 0
     private let bytesMax: Int
 
     init(for row: Row, bytesMax: Int = .max) { self.bytesMax = min((1 << 20) + 16 * row.footprintBytes, bytesMax) }
 
-    fileprivate mutating func add(bytes: Int) throws(SearchError) {
+    mutating func add(bytes: Int) throws(SearchError) {
         self.bytes += bytes
         if self.bytes > bytesMax { throw .tooLarge }
     }

@@ -76,6 +76,13 @@ final class Grouper {
         self.reducers = reducers
     }
 
+    /// The size of the values that `add` reads.
+    func inputBytes(of row: Row) -> Int {
+        func bytes(_ slot: Int?) -> Int { slot.flatMap { row.values[$0] }?.footprintBytes ?? 0 }
+        let keyBytes = keySlots.reduce(0) { $0 + bytes($1) }
+        return reducers.reduce(keyBytes) { $0 + bytes($1.input) + bytes($1.order?.slot) }
+    }
+
     func add(_ row: Row) {
         scratch.removeAll()
         for slot in keySlots { scratch.append(row.values[slot] ?? .null) }

@@ -58,7 +58,7 @@ struct Pipeline {
             case .apply(let expression, let slot): row.values[slot] = try expression.value(in: row, &work)
             case .filter(let expression): if try !expression.value(in: row, &work).isTrue { return }
             case .page(let page): if !page.contains(counts[index] - 1) { return }
-            case .group(let grouper): return try add(row, expanding: grouper.keySlots[...], to: grouper)
+            case .group(let grouper): return try add(row, expanding: grouper.keySlots[...], to: grouper, &work)
             case .sort(let sorter):
                 let before = sorter.footprintBytes
                 sorter.add(row)
@@ -70,7 +70,9 @@ struct Pipeline {
     }
 
     /// A row that is grouped by lists joins a group for each combination of their elements.
-    private mutating func add(_ row: Row, expanding slots: ArraySlice<Int>, to grouper: Grouper, copies: Int = 1)
+    private mutating func add(
+        _ row: Row, expanding slots: ArraySlice<Int>, to grouper: Grouper, copies: Int = 1, _ work: inout RowWork
+    )
         throws(SearchError)
     {
         for (place, slot) in zip(slots.indices, slots) {
@@ -79,10 +81,11 @@ struct Pipeline {
             var row = row
             for element in elements {
                 row.values[slot] = element
-                try add(row, expanding: slots[(place + 1)...], to: grouper, copies: copies * elements.count)
+                try add(row, expanding: slots[(place + 1)...], to: grouper, copies: copies * elements.count, &work)
             }
             return
         }
+        if copies > 1 { try work.add(bytes: grouper.inputBytes(of: row)) }
         let before = grouper.footprintBytes
         grouper.add(row)
         try hold(bytes: grouper.footprintBytes - before)
