@@ -109,6 +109,13 @@ import Testing
         }
     }
 
+    @Test("A node with a tier refuses a maxmemory of 0, with which it could not start again") func tierNeedsLimit() {
+        simulate(Layout(regions: [1], spills: true)) { cluster in
+            let error = cluster.client(1).call("CONFIG SET maxmemory 0").errorText ?? ""
+            cluster.expect(error.contains("tier-dir requires"), "the error is '\(error)'")
+        }
+    }
+
     @Test("A maxmemory that leaves too little room is refused with one that fits") func refusal() {
         simulate(Layout(regions: [1], options: ["memory-limit=1gb"])) { cluster in
             let error = cluster.client(1).call("CONFIG SET maxmemory 900mb").errorText ?? ""

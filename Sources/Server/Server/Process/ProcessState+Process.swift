@@ -243,6 +243,9 @@ extension Settings {
                 reason: "the process has \(String(humanBytes: resident)) already: first lower maxmemory, or delete keys"
             )
         }
+        if changed.contains(.maxmemory), self[.maxmemory] == .integer(0), !text(.tierDir).isEmpty {
+            return .refused(Option.maxmemory.name, reason: "tier-dir requires a maxmemory above 0")
+        }
         guard let option = changed.first(where: { $0 == .maxmemory || $0 == .memoryLimit }),
             let shortage = memoryShares.shortage, shortage.isFatal
         else { return nil }

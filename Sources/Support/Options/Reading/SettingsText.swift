@@ -133,16 +133,11 @@ extension ConfigurationFile {
                 edits.append((member.valueBytes, row.literal(settings[row.option])))
             }
         }
-        func isNeeded(_ row: OptionRow) -> Bool {
-            if settings[row.option] != row.defaultValue { return true }
-            // A node with a tier would not start with a maxmemory of 0.
-            return row.option == .maxmemory ? settings.text(.tierDir).isEmpty : row.option.isChoiceWhenGiven
-        }
         var sectionsAdded = ""
         for section in OptionTable.sections {
             let missing = OptionTable.rows.filter {
                 $0.section == section && !present.contains($0.name) && settings.source(of: $0.option) == .configSet
-                    && isNeeded($0)
+                    && (settings[$0.option] != $0.defaultValue || $0.option.isChoiceWhenGiven)
             }
             if missing.isEmpty { continue }
             let lines = missing.map { "\($0.name) = \($0.literal(settings[$0.option]))" }
