@@ -1,5 +1,6 @@
 /// A temporary file for the user's editor, readable only by the user.
 import A2CEdit
+import A2Health
 import A2OS
 
 struct EditFailure: Error, CustomStringConvertible {
@@ -18,7 +19,7 @@ struct EditedFile {
 
     func edit(_ text: [UInt8]) throws -> [UInt8] {
         remove()
-        let quoted = "'" + path.split(separator: "'", omittingEmptySubsequences: false).joined(separator: "'\\''") + "'"
+        let quoted = path.shellWord
         // A shell command, as in git: it may have arguments and quotes.
         let editor = ["VISUAL", "EDITOR"].compactMap { Environment.all[$0] }.first { !$0.isEmpty } ?? "vi"
         // The shell's input is the text, so the editor reads the terminal that errors go to.

@@ -1,5 +1,6 @@
 /// What `:keys` does with the chosen keys. It runs on the ordinary screen, so that its undo command stays there.
 import A2Base
+import A2Health
 import A2OS
 import A2Options
 import A2RESP
@@ -98,10 +99,6 @@ extension ConsoleSession {
             if endpoint.password != nil { words.append("--askpass") }
         }
         words += ["-n", "\(prompt.database)"]
-        let quoted = words.map { word in
-            word.allSatisfy { $0.isLetter || $0.isNumber || "-_.:/".contains($0) }
-                ? word : "'" + word.replacing("'", with: "'\\''") + "'"
-        }
-        return quoted.joined(separator: " ")
+        return words.map(\.shellWord).joined(separator: " ")
     }
 }
