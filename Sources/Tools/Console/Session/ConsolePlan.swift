@@ -170,6 +170,9 @@ struct ConsolePlan {
         if !arguments.operands.isEmpty, arguments.has("node") || arguments.has("uri") {
             throw arguments.usage("give the node either as an operand or with a flag, not both")
         }
+        if arguments.has("node"), ["host", "port", "socket"].contains(where: arguments.has) {
+            throw arguments.usage("give the node either with --node or with -h, -p or -s, not both")
+        }
         let flags = try ["interval", "timeout", "wait"].compactMap { flag in
             try arguments.duration(flag).map { " --\(flag) \($0.milliseconds)ms" }
         }
