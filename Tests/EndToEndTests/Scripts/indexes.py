@@ -105,6 +105,8 @@ def recovery():
         assert node.call("FLUSHALL") == b"OK" and node.call("FT._LIST") == []
         assert (done := a2(f"{line} :{node.port}")).returncode == 0, done
         assert is_complete(node) and node.call("FT.SEARCH other * LIMIT 0 0") == [COUNT]
+    assert node.call("FT.DROPINDEX i") == b"OK"
+    assert "--yes" in (done := a2(f"undo flush --node :{node.port}")).stderr and node.call("FT._LIST") == [], done
 
 
 def spread_undo():

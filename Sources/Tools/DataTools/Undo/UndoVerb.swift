@@ -249,6 +249,10 @@ public enum UndoVerb {
             if missing.isEmpty { continue }
             if record == .indexes { report.missingIndexCount = missing.count }
             report.say("search \(record) missing, to be restored: \(missing.count)")
+            // Otherwise the question about the keys has been answered.
+            if writer != nil, report.plan.writeCount == 0 {
+                try report.tool.confirm("\(missing.count) search \(record) will be created.", question: "Undo?")
+            }
             try writer?.create(missing, of: record)
         }
         try writer?.flush()
