@@ -56,6 +56,12 @@ def stall_disk(variable):
     os.environ.update({"LD_PRELOAD": os.path.abspath("still.so"), variable: "still"})
 
 
+class Parser(redis.connection.DefaultParser):
+    """redis-py removes the codes that it knows from an error, and each version knows more. These are those of 4.3."""
+    EXCEPTION_CLASSES = {code: redis.connection.DefaultParser.EXCEPTION_CLASSES[code]
+                         for code in ("ERR", "EXECABORT", "LOADING", "NOSCRIPT", "READONLY", "NOAUTH", "NOPERM")}
+
+
 class Client:
     """Never connects again, and returns errors as texts."""
 
@@ -63,7 +69,9 @@ class Client:
         kind = redis.SSLConnection if tls else redis.Connection
         if tls:
             options["ssl_ca_certs"] = "certificates/ca.crt"
-        self.wire = kind(host="127.0.0.1", port=port, socket_timeout=40, **options)
+        self.wire = kind(host="127.0.0.1", port=port, socket_timeout=40, parser_class=Parser, **options)
+        # Later versions would begin with CLIENT SETINFO, and disconnect if that gets NOAUTH or LOADING.
+        self.wire.lib_name = self.wire.lib_version = None
 
     def send(self, line, *more):
         self.wire.send_command(*line.split(), *more)
