@@ -65,11 +65,11 @@ class Parser(redis.connection.DefaultParser):
 class Client:
     """Never connects again, and returns errors as texts."""
 
-    def __init__(self, port, tls=False, **options):
+    def __init__(self, port, tls=False, timeout_seconds=40, **options):
         kind = redis.SSLConnection if tls else redis.Connection
         if tls:
             options["ssl_ca_certs"] = "certificates/ca.crt"
-        self.wire = kind(host="127.0.0.1", port=port, socket_timeout=40, parser_class=Parser, **options)
+        self.wire = kind(host="127.0.0.1", port=port, socket_timeout=timeout_seconds, parser_class=Parser, **options)
         # Later versions would begin with CLIENT SETINFO, and disconnect if that gets NOAUTH or LOADING.
         self.wire.lib_name = self.wire.lib_version = None
 
