@@ -34,7 +34,7 @@ import Testing
         ("a2 serve --maxmemory-pol", ["--maxmemory-policy"]), ("a2 serve --maxmemory-policy noe", ["noeviction"]),
         ("a2 completions f", ["fish"]), ("a2 serve --port 6", []),
         ("a2 help ver", ["version"]), ("a2 help bench con", ["converge"]),
-        ("a2 bench con", ["converge"]), ("a2 bench --pipel", ["--pipeline"]), ("a2 bench -P 1 --arr", ["--arrival"]),
+        ("a2 bench con", ["converge"]), ("a2 bench --pipel", ["--pipeline"]), ("a2 bench -P 1 --arriv", ["--arrival"]),
         ("a2 bench run --arrival poi", ["poisson"]), ("a2 bench converge --mi", []),
         ("a2 bench converge --parti", ["--partition"]),
         ("a2 bench run -c 5", []), ("a2 console --colo", ["--color"]), ("a2 console --color ne", ["never"]),
