@@ -135,6 +135,8 @@ def second_source():
     move("--back")
     expect([each("INCR n") for each in (first, stays, moved)], [102, 202, 4])
     expect(Client(source.port, db=3)("MGET n s:n"), [b"4", b"1"])
+    # A cancellation keeps the copy as it is, so the copy has to catch up first.
+    assert "no difference" in move()
     move("--cancel --force")
     expect([first("INCR n"), moved("GET n")], [103, b"4"])
     expect(transaction(Client(move.nodes[0].port, db=1), "SELECT 0", "INCR n"), [b"OK", 104])
