@@ -7,6 +7,7 @@
 ///     database, "b", node            `QuotaBooking`
 ///     database, "d", (node, life)…   empty: a deal, the owners among which a budget was divided
 ///     database, "h", node, life      node, life: the heir that now has this owner's place in the deal
+///     database, "w", node, life      empty: this owner is lost, so its share is written off. Release 0.10 ignores it
 ///     database, "o", 0               a number: tokens that a restored budget had already spent
 ///     database, "c", 0               empty: the budget was deleted, and its cells await removal
 ///
@@ -38,6 +39,7 @@ public enum LedgerCell: Equatable, Sendable {
     case booking(UInt8)
     case deal([QuotaOwner])
     case heir(of: QuotaOwner)
+    case writeOff(QuotaOwner)
     case opening, closing
 
     public func name(database: Int) -> [UInt8] {
@@ -48,6 +50,7 @@ public enum LedgerCell: Equatable, Sendable {
             case .booking(let node): ("b", [QuotaOwner(node)])
             case .deal(let owners): ("d", owners)
             case .heir(let owner): ("h", [owner])
+            case .writeOff(let owner): ("w", [owner])
             case .opening: ("o", [QuotaOwner(0)])
             case .closing: ("c", [QuotaOwner(0)])
             }
@@ -71,6 +74,7 @@ public enum LedgerCell: Equatable, Sendable {
         case "b": self = .booking(first.node)
         case "d": self = .deal(owners)
         case "h": self = .heir(of: first)
+        case "w": self = .writeOff(first)
         case "o": self = .opening
         case "c": self = .closing
         default: return nil
@@ -142,6 +146,7 @@ public struct QuotaLedger: Sendable {
     public private(set) var bookings: [(node: UInt8, booking: QuotaBooking)] = []
     public private(set) var deals: [[QuotaOwner]] = []
     private var heirs: [(owner: QuotaOwner, heir: QuotaOwner)] = []
+    public private(set) var writeOffs: [QuotaOwner] = []
     public private(set) var soldBefore: Int64?
     public private(set) var isClosing = false
 
@@ -152,7 +157,7 @@ public struct QuotaLedger: Sendable {
 
     /// Adds a cell of the hash. Ignores cells of other databases.
     public mutating func add(name: ByteView, value: ByteView, database: Int) {
-        guard parts.count + stock.count + bookings.count + heirs.count < 2048 else { return }
+        guard parts.count + stock.count + bookings.count + heirs.count + writeOffs.count < 2048 else { return }
         switch LedgerCell(name, database: database) {
         case .parts(let node): parts.append((node, Self.bounded(value.canonicalInteger ?? 0)))
         case .stock(let owner): stock.append((owner, Self.bounded(value.canonicalInteger ?? 0)))
@@ -161,6 +166,7 @@ public struct QuotaLedger: Sendable {
         case .heir(let owner):
             var reader = ByteReader(value)
             heirs.append((owner, QuotaOwner(reader.byte(), life: reader.zigzag())))
+        case .writeOff(let owner): writeOffs.append(owner)
         case .opening: soldBefore = Self.bounded(value.canonicalInteger ?? 0)
         case .closing: isClosing = true
         case nil: break
@@ -170,7 +176,8 @@ public struct QuotaLedger: Sendable {
     public func change(of node: UInt8) -> Int64? { parts.first { $0.node == node }?.change }
     public func booking(of node: UInt8) -> QuotaBooking? { bookings.first { $0.node == node }?.booking }
     public var budgetCells: [LedgerCell] {
-        let marks: [LedgerCell] = (soldBefore == nil ? [] : [.opening]) + (isClosing ? [.closing] : [])
+        var marks: [LedgerCell] = (soldBefore == nil ? [] : [.opening]) + (isClosing ? [.closing] : [])
+        marks += writeOffs.map { .writeOff($0) }
         return stock.map { .stock($0.owner) } + deals.map { .deal($0) } + heirs.map { .heir(of: $0.owner) } + marks
     }
 
@@ -216,9 +223,17 @@ public struct QuotaLedger: Sendable {
     /// The owner itself, unless it has passed its place on. Only the present heir changes the cell.
     public func heir(of owner: QuotaOwner) -> QuotaOwner { heirs.first { $0.owner == owner }?.heir ?? owner }
 
+    /// A budget without its written-off shares. The share of `spender` always counts, or its spending would not.
+    public func balance(of rule: QuotaRule, spender: QuotaOwner? = nil) -> Int64 {
+        holdings(ofBudget: rule.limit).reduce(0) { sum, holding in
+            let isWrittenOff = !rule.isApproximate && holding.owner != spender && writeOffs.contains(holding.owner)
+            return sum + (isWrittenOff ? min(holding.parts, 0) : holding.parts)
+        }
+    }
+
     /// Remaining tokens according to the ledger alone, for snapshot tools.
     public func left(of rule: QuotaRule, at unixMilliseconds: Int64) -> Int64 {
-        if rule.kind == .budget { return max(holdings(ofBudget: rule.limit).reduce(0) { $0 + $1.parts }, 0) }
+        if rule.kind == .budget { return max(balance(of: rule), 0) }
         return max(bookings.reduce(rule.size) { $0 - $1.booking.spent(at: unixMilliseconds) }, 0)
     }
 }

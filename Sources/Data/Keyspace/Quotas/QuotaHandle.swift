@@ -113,10 +113,10 @@ public struct QuotaHandle {
 
     public func holdings(_ ledger: QuotaLedger, _ roster: QuotaRoster) -> [QuotaLedger.Holding] {
         if rule.kind == .budget {
-            let holdings = ledger.holdings(ofBudget: rule.limit)
             // The owners of a budget that was restored from a snapshot are nodes of another cluster.
             return roster.hasOtherNodes
-                ? holdings : [.init(owner: roster.own, parts: holdings.reduce(0) { $0 + $1.parts })]
+                ? ledger.holdings(ofBudget: rule.limit)
+                : [.init(owner: roster.own, parts: ledger.balance(of: rule, spender: roster.own))]
         }
         let counted = roster.members.filter { member in
             if member.retirement != nil, member.hasLeftInOrder, rule.isBooked,
@@ -164,6 +164,12 @@ public struct QuotaHandle {
         return rule.isBooked || rule.isApproximate ? booked : account.demand.offer(of: node, now)?.spent ?? booked
     }
 
+    /// Whether no node can spend this share of a budget any more.
+    func isLost(_ holding: QuotaLedger.Holding, _ roster: QuotaRoster) -> Bool {
+        rule.kind == .budget && !rule.isApproximate && holding.parts > 0
+            && !roster.members.contains { $0.owner == holding.owner && $0.retirement == nil }
+    }
+
     @inline(never)
     func workOutShare() {
         var share = QuotaAccount.Share(rosterVersion: coordinator.rosterVersion)
@@ -177,10 +183,11 @@ public struct QuotaHandle {
         share.left = rule.kind == .budget ? 0 : rule.size
         let holdings = holdings(ledger, roster)
         for holding in holdings {
-            let isLost =
-                rule.kind == .budget && !rule.isApproximate && holding.parts > 0
-                && !roster.members.contains { $0.owner == holding.owner && $0.retirement == nil }
-            if isLost { share.writtenOff += holding.parts } else if rule.kind == .budget { share.left += holding.parts }
+            if isLost(holding, roster) {
+                share.writtenOff += holding.parts
+            } else if rule.kind == .budget {
+                share.left += holding.parts
+            }
             guard holding.owner != owner(roster.own) else {
                 share.parts = holding.parts
                 continue

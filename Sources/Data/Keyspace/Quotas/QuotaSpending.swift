@@ -111,6 +111,8 @@ extension QuotaHandle {
     public func changeStock(by amount: Int64) {
         add(amount, to: coordinator.roster.own)
         workOutShare()
+        // No backup may have the tokens that replace a lost share without its write-off.
+        if amount > 0, writtenOff > 0 { recordWriteOffs(key.quotaLedger, roster) }
         awaitDisk()
     }
 

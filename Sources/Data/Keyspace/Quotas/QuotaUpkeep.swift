@@ -19,6 +19,7 @@ extension QuotaHandle {
         if rule.kind == .fixed { holdClock() }
         renewBooking()
         if account.share.debtParts > 0 { payDebt(ledger, roster) }
+        recordWriteOffs(ledger, roster)
         let isOrphaned = removeDeletedBudget(ledger)
         let spent = account.spending.meter.spent(now)
         if let booking = ledger.booking(of: roster.own.node) {
@@ -37,6 +38,17 @@ extension QuotaHandle {
         guard isIdle, spent == 0, !account.demand.isListed, !isAsking else { return true }
         if rule.kind != .budget { giveBack(key.quotaLedger, roster) }
         return isOrphaned
+    }
+
+    /// Marks the lost shares of a budget, because an undo or a restore reads the ledger without the member table.
+    func recordWriteOffs(_ ledger: QuotaLedger, _ roster: QuotaRoster) {
+        guard account.share.hasRule, rule.kind == .budget, !ledger.isClosing else { return }
+        // A peer can see this node's share before it learns that the node holds the partition.
+        if ledger.writeOffs.contains(roster.own) { key.change(.writeOff(roster.own)) { $0.delete() } }
+        for holding in holdings(ledger, roster)
+        where isLost(holding, roster) && !ledger.writeOffs.contains(holding.owner) {
+            key.change(.writeOff(holding.owner)) { $0.set(.bytes(.empty)) }
+        }
     }
 
     /// The node with the largest share covers a negative one.
