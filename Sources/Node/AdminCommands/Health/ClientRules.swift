@@ -112,7 +112,7 @@ let clientRules: [FindingRule] = [
         code: "commands-failing", severity: .critical,
         meaning: "At least 20 commands of applications have failed in the last ten seconds, and 5% of all. Below 50% "
             + "this is a warning. For a quiet application, five that are half of all give a notice. "
-            + "MOVED, ASK, NOSCRIPT, BUSYGROUP and LOADING do not count.",
+            + "MOVED, ASK, NOSCRIPT, BUSYGROUP, VERMISMATCH, EXHAUSTED and LOADING do not count.",
         nextStep:
             "unless another finding explains the error, correct that client; see all errors: a2 console @NODE INFO errorstats",
         check: failingCommands),

@@ -19,8 +19,9 @@ public final class LoopStatistics: Sendable {
     /// The counters' values at the last reset.
     private let baseline = LoopCounts()
 
-    /// Client libraries expect these errors, and LOADING has a finding of its own.
-    private static let routineCodes = ["MOVED", "ASK", "NOSCRIPT", "BUSYGROUP", "LOADING"].map { Array($0.utf8) }
+    /// Client libraries expect these errors, as do the users of locks and budgets. LOADING has a finding of its own.
+    private static let routineCodes = ["MOVED", "ASK", "NOSCRIPT", "BUSYGROUP", "VERMISMATCH", "EXHAUSTED", "LOADING"]
+        .map { Array($0.utf8) }
 
     public static let histogramBuckets = 44
     private static let wordsPerRow = 4 + histogramBuckets
