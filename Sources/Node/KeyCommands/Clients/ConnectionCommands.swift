@@ -92,7 +92,8 @@ extension Invocation {
             node.users.audit.addFailedLogin(user: shown, session, nowMilliseconds: nowMilliseconds)
             let failure = ConnectionFailure(reason: shown, address: session.address.text)
             node.health.activity.withLock { $0.open.failedLogins.add(failure) }
-            throw .wrongPassword
+            // The users arrive with the data, and clients retry after LOADING. The attempt still counts as a guess.
+            throw node.isLoading && name.string != "default" ? CommandError.loading : .wrongPassword
         }
         let node = node
         session.logIn(as: user, password: password, on: node)
