@@ -39,7 +39,7 @@ public struct Finding: Equatable, Sendable {
         private static let symptoms: Set<Code> = [
             "clients-waiting", "commands-failing", "no-quorum", "voter-down", .partitionsUnavailable, "copies-missing",
             "replication-lag", "node-stalled", "stability-stalled", "tier-unsettled", "votes-pending",
-            "backup-incomplete", "loop-stalled", "overloaded", .healthUnknown,
+            "backup-incomplete", "loop-stalled", "overloaded", "quotas-denied", .healthUnknown,
         ]
 
         public var stopsWrites: Bool {

@@ -62,6 +62,25 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A new node reports that it denies rate limits for an expelled one") func deniedQuotas() {
+        simulate(Layout()) { cluster in
+            cluster.ask(cluster[1], "QUOTASET rate 100 1")
+            cluster.stop(cluster[3])
+            cluster.ask(cluster[1], "A2.EXPEL 3")
+            cluster[3].isMember = false
+            let joiner = cluster.addNode(inRegion: 0)
+            cluster.start(joiner)
+            cluster.awaitReady([joiner])
+            cluster.expect("QUOTATAKE 1 rate", at: joiner.id, gives: "1")
+            func isReported() -> Bool {
+                cluster.findings(at: [1]).contains { $0.code == "quotas-denied" && $0.evidence.hasSuffix("node 3") }
+            }
+            cluster.wait(milliseconds: 15_000) { isReported() ? nil : "there is no finding" }
+            cluster.ask(cluster[1], "A2.EXPEL 3 DEAD")
+            cluster.wait(milliseconds: 15_000) { isReported() ? "the finding outlasts its cure" : nil }
+        }
+    }
+
     @Test("The network is not blamed for a full disk") func fullDisk() {
         simulate(Layout(regions: [2], fsync: "everysec", options: ["snapshot-compression=no"])) { cluster in
             cluster.expectedErrors += ["No space left", "the disk is full"]

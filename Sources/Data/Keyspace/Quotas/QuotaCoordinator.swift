@@ -151,7 +151,7 @@ public final class QuotaCoordinator: Sendable {
     }
 
     /// Whether this node knows every node that might create the same budget, and they all count it as a member.
-    func mayDivide(among roster: QuotaRoster, steady: Int64, wall: Int64) -> Bool {
+    public func mayDivide(among roster: QuotaRoster, steady: Int64, wall: Int64) -> Bool {
         roster.isAdmitted && (roster.isAlone || hasLease(steady: steady, wall: wall))
     }
 

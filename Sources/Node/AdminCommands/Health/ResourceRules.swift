@@ -1,5 +1,6 @@
 /// The findings about one node's own state: its readiness, memory and disk.
 import A2Base
+import A2CRDT
 import A2Commands
 import A2Consensus
 import A2Health
@@ -35,6 +36,13 @@ let resourceRules: [FindingRule] = [
         guard let gate = facts.node.writeGate, !gate.text.hasPrefix("LOADING") else { return [] }
         return [Observation(evidence: withoutCode(gate.text))]
     },
+    FindingRule(
+        code: "quotas-denied", severity: .critical, timing: .after(seconds: 10),
+        meaning:
+            "The node denies all requests to strict rate limits. Either it is new and some node has not released a share "
+            + "for it, or it reaches no majority. An expelled node keeps its share for quota-isolation.",
+        nextStep: "restore the links, or run A2.EXPEL id DEAD for each of these nodes that has stopped for good",
+        check: deniedQuotas),
     FindingRule(
         code: .memoryFull, severity: .critical,
         meaning:
@@ -258,4 +266,15 @@ extension HealthFacts {
     func name(of id: UInt8) -> String {
         id == node.id ? name : cluster.peers.last { $0.node == id }?.name ?? "node \(id)"
     }
+}
+
+@Sendable
+private func deniedQuotas(_ facts: HealthFacts) -> [Observation] {
+    let quotas = facts.node.quotas
+    guard quotas.isUsed.load(ordering: .relaxed), !facts.node.isLoading, facts.node.writeGate == nil else { return [] }
+    let roster = quotas.roster
+    if quotas.mayDivide(among: roster, steady: facts.steadyMilliseconds, wall: facts.unixMilliseconds) { return [] }
+    let absent = roster.members.filter { $0.owner != roster.own && $0.retirement == nil && !$0.isReachable }
+    let names = absent.map { "node \($0.owner.node)" }.joined(separator: ", ")
+    return .when(!absent.isEmpty, "it denies rate limits while it waits for \(names)")
 }
