@@ -62,6 +62,19 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A taken lock and a spent budget are no failures") func routineErrors() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            for line in ["QUOTASET stock 1 0", "SET s:lock taken"] { cluster.ask(cluster[1], line) }
+            for (line, code) in [("DECRBY stock 2", "EXHAUSTED"), ("A2.SET s:lock mine IFVER 0", "VERMISMATCH")] {
+                let replies = cluster.client(1).run(Array(repeating: line.words, count: 50))
+                cluster.expect(replies.allSatisfy { $0.errorText?.hasPrefix(code) == true }, "\(replies)")
+            }
+            cluster.pass(milliseconds: 3000)
+            let found = cluster.findings(at: [1])
+            cluster.expect(!found.contains { $0.code == "commands-failing" }, "\(found)")
+        }
+    }
+
     @Test("A new node reports that it denies rate limits for an expelled one") func deniedQuotas() {
         simulate(Layout()) { cluster in
             cluster.ask(cluster[1], "QUOTASET rate 100 1")

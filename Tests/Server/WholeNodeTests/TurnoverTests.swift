@@ -48,6 +48,25 @@ import Testing
         }
     }
 
+    @Test("A joining node never calls a right password wrong") func loginDuringJoin() {
+        simulate(Layout()) { cluster in
+            _ = cluster.ask(cluster[1], ["ACL SETUSER shop on >right".words, "WAIT 2 0".words])
+            let joiner = cluster.addNode(inRegion: 0)
+            func expectLogin(_ password: String, _ code: String) {
+                let reply = cluster.client(joiner.id).call("AUTH shop \(password)").errorText ?? "OK"
+                cluster.expect(reply.hasPrefix(code), "the \(password) password gets \(reply)")
+            }
+            cluster.cutting(cluster.paths(joiner)) {
+                cluster.start(joiner)
+                cluster.pass(milliseconds: 3000)
+                expectLogin("right", "LOADING")
+            }
+            cluster.awaitReady([joiner])
+            expectLogin("right", "OK")
+            expectLogin("wrong", "WRONGPASS")
+        }
+    }
+
     @Test("Quotas move with their partitions, and lose no token") func quotas() {
         simulate(Layout(copies: 2)) { cluster in
             let keys = (0..<12).map { "quota\($0)" }
