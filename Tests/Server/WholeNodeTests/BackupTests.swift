@@ -385,6 +385,24 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("No restore brings back the lost share of a budget", arguments: [false, true])
+    func writtenOffShare(isIntoRunningNode: Bool) {
+        simulate(three) { cluster in
+            for key in ["idle", "restocked"] { cluster.ask(cluster[1], "QUOTASET \(key) 90 0") }
+            cluster.stop(cluster[3])
+            cluster.replaceDisk(of: cluster[3])
+            cluster.start(cluster[3])
+            cluster.wait { cluster.ask(cluster[1], "GET restocked").text == "60" ? nil : "nothing is written off" }
+            cluster.expect("INCRBY restocked 30", at: 1, gives: "90")
+            cluster.pass(milliseconds: 5000)
+            cluster.scheduleBackups()
+            let target = cluster.addSpareNode(mounting: cluster.store.copy())
+            cluster.restore("", on: target, isIntoRunningNode: isIntoRunningNode)
+            cluster.expect("GET idle", at: target.id, gives: "60")
+            cluster.expect("GET restocked", at: target.id, gives: "90")
+        }
+    }
+
     @Test("A restore that fails is reported by the cluster, and can be run again") func interruptedRestore() {
         simulate(single) { cluster in
             _ = cluster.ask(cluster[1], (0..<40).map { ["SET", "k\($0)", String(repeating: "v", count: 100_000)] })

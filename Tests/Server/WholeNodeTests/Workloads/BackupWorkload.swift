@@ -30,6 +30,8 @@ final class BackupWorkload: ClientWorkload {
     /// By the prefix of a keyspace, when its DROP began.
     private var dropMilliseconds: [String: Int64] = [:]
     private var isOperating = false
+    /// The shares of the budget that were lost with a node, by the end of the run.
+    private var writtenOffTokens = 0
     private let keyFlag: String
 
     private static let budget = 1_000_000
@@ -112,6 +114,7 @@ final class BackupWorkload: ClientWorkload {
     func audit() {
         // The wrong clock of a lone node dates its backups for ten minutes.
         if cluster.clockErrors.isEmpty { cluster.awaitBackup() }
+        auditWriteOffs()
         for node in cluster.nodes {
             cluster.expect(!node.hasLogged("of this node is damaged"), "node \(node.id) has a damaged backup")
         }
@@ -134,6 +137,20 @@ final class BackupWorkload: ClientWorkload {
                 cluster.discard(target)
             }
         }
+    }
+
+    /// An earlier time may have only some of the write-offs, but the present must have all.
+    private func auditWriteOffs() {
+        let node = cluster.members[0]
+        writtenOffTokens = Int(cluster.ask(node, "QUOTAGET backed-up DETAILS")["written-off"]?.integer ?? 0)
+        guard writtenOffTokens > 0, cluster.clockErrors.isEmpty else { return }
+        cluster.pass(milliseconds: 5000)
+        cluster.awaitBackup()
+        let target = cluster.addSpareNode(mounting: cluster.store.copy())
+        target.machine.disk.setBytes(Self.key, of: "/backup.key")
+        cluster.restore(keyFlag, on: target)
+        cluster.expect("GET backed-up", at: target.id, gives: cluster.ask(node, "GET backed-up").text ?? "")
+        cluster.discard(target)
     }
 
     private func compare(_ target: SimulatedNode, with report: JSONValue, at time: Int64) {
@@ -173,7 +190,8 @@ final class BackupWorkload: ClientWorkload {
         }
         let tokens = writes.filter { $0.kind == .token }
         let taken = Self.budget - (Int(cluster.ask(target, "QUOTAGET backed-up").leaves.last ?? "") ?? 0)
-        let possible = tokens.count(where: isRequired)...tokens.count { $0.startMilliseconds < time + slack }
+        let requested = tokens.count { $0.startMilliseconds < time + slack }
+        let possible = tokens.count(where: isRequired)...(requested + writtenOffTokens)
         cluster.expect(possible ~= taken, "\(name) has given out \(taken) tokens, not \(possible)")
     }
 }
