@@ -36,6 +36,17 @@ import Testing
         for seed in Search.seeds(count: 1) { #expect(scenario.run(seed: seed).failure == nil, "A2_SEED=\(seed)") }
     }
 
+    @Test("Backups follow a budget while its holders change and lose their disks")
+    func lostShares() {
+        let scenario = Scenario(
+            layout: Layout(copies: 2, options: ["backup-log-seconds=1"]), clients: [.backups, .quotas],
+            faults: [
+                [Incident(.reweigh, at: .node(1))], [Incident(.replace, at: .node(2))],
+                [Incident(.expel, at: .node(3))],
+            ])
+        for seed in Search.seeds(count: 1) { #expect(scenario.run(seed: seed).failure == nil, "A2_SEED=\(seed)") }
+    }
+
     @Test("Random scenarios keep the guarantees")
     func random() {
         if Search.seed != nil { endProcessOnHang() }
