@@ -95,6 +95,31 @@ import Testing
         }
     }
 
+    @Test(
+        "Under a volatile policy, the size of the keys with a TTL decides whether a node takes partitions",
+        arguments: [true, false])
+    func volatileBytes(largeKeysExpire: Bool) {
+        let options = ["maxmemory=4mb", "maxmemory-policy=volatile-lru"]
+        simulate(Layout(regions: [3], copies: 2, options: options)) { cluster in
+            func write(count: Int, bytes: Int, expires: Bool) {
+                let words = [String(repeating: "v", count: bytes)] + (expires ? ["EX", "9000"] : [])
+                for first in stride(from: 0, to: count, by: 20) {
+                    _ = cluster.ask(cluster[1], (first..<first + 20).map { ["SET", "\(bytes):\($0)"] + words })
+                }
+            }
+            write(count: 1200, bytes: 1, expires: !largeKeysExpire)
+            write(count: 440, bytes: 10_000, expires: largeKeysExpire)
+            if largeKeysExpire {
+                cluster.leave(cluster[3], losesPower: false)
+            } else {
+                cluster.ask(cluster[3], "A2.LEAVE")
+                cluster.wait { cluster[1].hasLogged("so it does not take") ? nil : "node 1 takes every partition" }
+            }
+            let smallKeys = (0..<1200).map { "1:\($0)" }.joined(separator: " ")
+            cluster.expect("EXISTS \(smallKeys)", at: 1, gives: "1200")
+        }
+    }
+
     @Test("A state that is too large for memory joins from a file, and is there after a crash") func spooledState() {
         simulate(Layout(regions: [1], hasSmallLimits: true)) { cluster in
             var isSpooled = false

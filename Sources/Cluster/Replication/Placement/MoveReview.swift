@@ -98,28 +98,28 @@ struct MoveReview<Locking: PartitionLocking> {
     /// A cache is always full, and evicts keys for a new partition.
     private var lacksMemory: Bool {
         let limitBytes = network.node.memory.limitBytes
-        guard limitBytes > 0, network.node.memory.dataBytes >= limitBytes - limitBytes / 5 else { return false }
+        let excessBytes = network.node.memory.dataBytes - (limitBytes - limitBytes / 5)
+        guard limitBytes > 0, excessBytes >= 0 else { return false }
         if network.node.memory.canSpill { return false }
         // Only the primary may remove keys.
         if network.node[gate: .following] != nil { return true }
-        if network.node.memory.evictionPolicy.considersVolatileOnly, !areMostKeysVolatile { return true }
+        if network.node.memory.evictionPolicy.considersVolatileOnly, !hasVolatileKeys(aboveBytes: excessBytes) {
+            return true
+        }
         var chooser = EvictionChooser()
         return chooser.choose(on: network.node, locking: replicator.executor.locking, replicator.executor.context)
             == nil
     }
 
-    /// Otherwise a new partition would evict the few keys that have a TTL, and still not fit. Judged by a sample.
-    private var areMostKeysVolatile: Bool {
-        let leads = own.held.array.suffix(8).map { index in
-            replicator.executor.slice(of: index) {
-                let partition = network.node.partitions[index]
-                let volatile = (0..<network.node.databaseCount).reduce(0) {
-                    $0 + partition.pointee.volatileCount(database: $1)
-                }
-                return 2 * volatile - partition.pointee.keyCount
-            }
+    /// Without enough of them, a new partition would evict all keys that have a TTL, and still not fit.
+    private func hasVolatileKeys(aboveBytes: Int) -> Bool {
+        var totalBytes = 0
+        for index in own.held.array where totalBytes <= aboveBytes {
+            let partition = network.node.partitions[index]
+            let bytes = replicator.executor.sliceUnlessParked(of: index) { partition.pointee.estimateVolatileBytes() }
+            totalBytes += bytes ?? 0
         }
-        return leads.reduce(0, +) > 0
+        return totalBytes > aboveBytes
     }
 
     private mutating func advanceTaken(_ partition: Int, mayConfirm: Bool) {

@@ -204,7 +204,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         if lacking > 0, !waits.contains(where: { $0.reason == .memory }) {
             log(
                 .warning,
-                "this node uses 80% of maxmemory or more and can evict nothing, "
+                "this node uses 80% of maxmemory or more for data that it cannot evict, "
                     + "so it does not take \(lacking) of its planned partitions. "
                     + "Their present holders keep them: raise maxmemory, lower this node's weight, or add a node")
         }

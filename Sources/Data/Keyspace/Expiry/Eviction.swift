@@ -37,6 +37,30 @@ public struct EvictionCandidate {
     }
 }
 
+extension Partition {
+    /// Estimates the memory that a volatile policy can free. The sample is not random, so that a caller who asks again
+    /// and again does not get a high estimate by chance.
+    public mutating func estimateVolatileBytes() -> Int {
+        var totalBytes = 0
+        for database in 0..<min(databaseCount, Limits.databasesMax) {
+            let keyCount = volatileCount(database: database)
+            var sampledCount = 0
+            var sampledBytes = 0
+            var position: UInt64? = 0
+            for _ in 0..<64 {
+                guard let start = position, sampledCount < min(keyCount, 8) else { break }
+                position = tables[database].visit(start) { slot in
+                    guard slot.hasDeadline, slot.entry.hasDeadline, !slot.entry.isGone else { return }
+                    sampledCount += 1
+                    if !slot.entry.valueType.rules.limitsWrites { sampledBytes += slot.entry.footprintBytes }
+                }
+            }
+            if sampledCount > 0 { totalBytes += sampledBytes / sampledCount * keyCount }
+        }
+        return min(totalBytes, usedBytes)
+    }
+}
+
 /// Finds the best key to evict among random samples of several partitions.
 public struct EvictionSampler {
     private let policy: EvictionPolicy

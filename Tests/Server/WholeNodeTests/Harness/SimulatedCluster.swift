@@ -294,17 +294,11 @@ final class SimulatedCluster {
         var replies: [ReplyValue] = []
         wait {
             replies = client.run(commands)
-            if replies.first?.errorText?.hasPrefix("LOADING") == true { raiseMemoryIfAsked(by: node) }
             // It has left while the caller was waiting for it.
             if !node.isMember, node.isAskedToStop, node.process?.state != .running { return nil }
             return replies.compactMap(\.errorText).first.map { "node \(node.id) fails \(commands[0]): \($0)" }
         }
         return replies
-    }
-
-    /// A node that has no room for its partitions says so, and is not ready until the operator has acted.
-    private func raiseMemoryIfAsked(by node: SimulatedNode) {
-        if node.hasLogged("can evict nothing") { client(node.id).call("CONFIG SET maxmemory 6mb") }
     }
 
     @discardableResult
@@ -322,7 +316,6 @@ final class SimulatedCluster {
             wait(milliseconds: 120_000) {
                 let info = info(node)
                 guard node.isMember else { return nil }
-                raiseMemoryIfAsked(by: node)
                 var wanted = [
                     ("a2_peers_up", members.count - 1), ("a2_plan_pending", 0),
                     (lostCount > 0 ? "a2_partitions_short" : "a2_moves", 0), ("a2_catching_up", 0),
