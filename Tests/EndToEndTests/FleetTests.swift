@@ -14,6 +14,9 @@ extension EndToEnd {
         @Test("A role gives the login to S3, only if it is configured, and its keys are renewed")
         func roles() throws { try runSteps("roles", of: "backups.py") }
 
+        @Test("Whoever writes to a store reaches nothing outside it", arguments: ["planted_links", "planted_names"])
+        func untrustedStore(name: String) throws { try runSteps(name, of: "backups.py") }
+
         @Test("A restore fails if its target evicts keys")
         func smallTarget() throws { try runSteps("small_target", of: "backups.py") }
     }

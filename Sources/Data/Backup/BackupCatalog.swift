@@ -15,14 +15,15 @@ public struct BackupCatalog {
     /// `clusterID` may be the beginning of an id. The indexes in `known` no longer change, and are not read again.
     public init(_ store: any ObjectStore, clusterID: String = "", known: [BackupIndex] = []) throws {
         self.store = store
-        let indexed = Set(try store.list("index"))
-        for id in try indexed.union(store.list("full")).sorted() where id.hasPrefix(clusterID) {
+        let indexed = Set(try store.listOwn("index", where: BackupIndex.isID))
+        for id in try indexed.union(store.listOwn("full", where: BackupIndex.isID)).sorted()
+        where id.hasPrefix(clusterID) {
             if indexed.contains(id), let index = known.first(where: { $0.id == id }) {
                 backups.append(index)
                 continue
             }
             // The second shipment follows the first index, so it is looked for before the index is read again.
-            var contents = id.hasSuffix(".tmp") ? nil : try store.read("index/\(id)", 0..<32 << 20)
+            var contents = id.hasSuffix(unfinishedSuffix) ? nil : try store.read("index/\(id)", 0..<32 << 20)
             if contents == nil {
                 guard try store.read("log/\(id)/2", 0..<1) != nil else {
                     unfinished.append(id)
@@ -86,12 +87,16 @@ public struct BackupCatalog {
         backups[place].end(at: intact?.untilUnixMilliseconds ?? 0)
     }
 
+    private func shipmentNames(of id: String) throws -> [String] {
+        try store.listOwn("log/\(id)") { UInt($0)?.description == $0 }
+    }
+
     /// Lists the objects of these backups, and shortens those that lack one.
     public mutating func findMissingObjects(where isSelected: (BackupIndex) -> Bool) throws {
-        let fulls = Set(try store.list("full"))
+        let fulls = Set(try store.listOwn("full", where: BackupIndex.isID))
         for backup in backups where !backup.isExpired && isSelected(backup) {
             let present = Set(
-                try store.list("log/\(backup.id)").compactMap { Int($0) } + (fulls.contains(backup.id) ? [0] : []))
+                try shipmentNames(of: backup.id).compactMap { Int($0) } + (fulls.contains(backup.id) ? [0] : []))
             guard let missing = (0...backup.shipmentCount).first(where: { !present.contains($0) }) else { continue }
             // Retention may have begun since the index was read.
             if try store.read("index/\(backup.id)", 0..<32 << 20).flatMap(BackupIndex.init(decoding:))?.isExpired
@@ -175,7 +180,7 @@ public struct BackupCatalog {
             // A full store may refuse the mark. The backup then counts as damaged until its index is gone.
             try? backup.write(to: store, keys: BackupKeys(encryption: nil, signing: nil))
         }
-        return try store.list("log/\(id)").map { "log/\(id)/\($0)" } + ["full/\(id)", "index/\(id)"]
+        return try shipmentNames(of: id).map { "log/\(id)/\($0)" } + ["full/\(id)", "index/\(id)"]
     }
 
     public func remove(object name: String) throws { try store.remove(name) }

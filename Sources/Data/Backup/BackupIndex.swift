@@ -8,6 +8,7 @@
 /// earlier index back, which lists less. Release 0.10 restores these backups too, and ignores the fields that it lacks.
 /// All times are those of `BackupClock`.
 import A2Base
+import A2OS
 
 /// A node's partitions, keyspaces, members and clock offset during a period.
 public struct BackupScope: Equatable, Sendable {
@@ -117,6 +118,13 @@ public struct BackupIndex: Sendable {
     /// The backup covers the times after this one.
     public var startUnixMilliseconds: Int64 { scopes.first?.afterUnixMilliseconds ?? fromUnixMilliseconds }
 
+    /// Whether a node could have given this id.
+    static func isID(_ name: String) -> Bool {
+        guard let (node, from) = parts(of: name), let number = UInt128(name.prefix(32), radix: 16) else { return false }
+        let digits = String(number, radix: 16)
+        return name == String(repeating: "0", count: 32 - digits.count) + "\(digits)-\(node)-\(from)"
+    }
+
     /// The parts of an id, for a backup whose index cannot be read.
     static func parts(of id: String) -> (node: UInt8, fromUnixMilliseconds: Int64)? {
         let parts = id.prefix { $0 != "." }.split(separator: "-").suffix(2)
@@ -208,11 +216,11 @@ extension BackupIndex {
         else { return nil }
         self.init(
             clusterID: json["cluster-id"]?.string ?? "", node: UInt8(clamping: figure(json["node"])),
-            nodeName: json["name"]?.string ?? "", fromUnixMilliseconds: figure(json["from-ms"]))
+            nodeName: printable(json["name"]), fromUnixMilliseconds: figure(json["from-ms"]))
         untilUnixMilliseconds = figure(json["until-ms"])
         shipmentCount = Int(figure(json["shipments"]))
         bytes = Int(figure(json["bytes"]))
-        keyID = json["key"]?.string ?? ""
+        keyID = printable(json["key"])
         isExpired = json["expired"] == .boolean(true)
         authenticated = (lines[0], lines[1])
         scopes = ["earlier-scopes", "scopes"].flatMap { json[$0]?.listItems ?? [] }
@@ -239,6 +247,12 @@ extension BackupIndex {
         let fields = lines[0].utf8.dropLast(Self.signatureField.utf8.count + signature.utf8.count + 2)
         guard signer.verifies([UInt8](hexadecimal: signature) ?? [], of: Array(fields)) else { return nil }
     }
+}
+
+/// For a text that tools and logs show.
+private func printable(_ value: JSONValue?) -> String {
+    let line = (value?.string ?? "").utf8.filter { $0 != 0x0A && $0 != 0x0D }
+    return String(decoding: ControlCharacters.escaped(line), as: UTF8.self)
 }
 
 /// Small enough that sums of many cannot overflow.
@@ -269,8 +283,8 @@ extension BackupScope {
         func nodes(_ name: String) -> [UInt8] { json[name]?.listItems.map { UInt8(clamping: figure($0)) } ?? [] }
         partitions = set("partitions")
         movingPartitions = set("moving")
-        heldKeyspaces = json["held-keyspaces"]?.listItems.compactMap(\.string) ?? []
-        allKeyspaces = json["keyspaces"]?.listItems.compactMap(\.string) ?? []
+        heldKeyspaces = json["held-keyspaces"]?.listItems.map(printable) ?? []
+        allKeyspaces = json["keyspaces"]?.listItems.map(printable) ?? []
         endedKeyspaces = json["ended-keyspaces"]?.listItems.compactMap(\.string) ?? []
         members = nodes("members")
         silentMembers = nodes("silent")

@@ -16,12 +16,15 @@ public enum BackupFailure: Error, CustomStringConvertible {
     }
 }
 
+/// Ends the name of an object in a directory while it is written.
+let unfinishedSuffix = ".tmp"
+
 public protocol ObjectStore {
     /// Stores the parts that `next` returns until it returns nil. All but the last have at least 5 MB.
     func write(_ name: String, next: () throws -> [UInt8]?) throws
     /// Fewer bytes at the end of the object, and nil if it does not exist.
     func read(_ name: String, _ range: Range<Int>) throws -> [UInt8]?
-    /// The names within a folder that has no other folders.
+    /// The names within a folder that has no other folders. Anyone may have chosen them; see `listOwn`.
     func list(_ folder: String) throws -> [String]
     /// Succeeds if the object does not exist.
     func remove(_ name: String) throws
@@ -31,6 +34,14 @@ extension ObjectStore {
     func write(_ name: String, contents: [UInt8]) throws {
         var rest: [UInt8]? = contents
         try write(name) { rest.take() }
+    }
+
+    /// Only the names that a2 gives, also those of unfinished uploads. Any other may be a path, or part of a URL, that
+    /// leads out of the store.
+    func listOwn(_ folder: String, where isOwn: (String) -> Bool) throws -> [String] {
+        try list(folder).filter {
+            isOwn($0.hasSuffix(unfinishedSuffix) ? String($0.dropLast(unfinishedSuffix.count)) : $0)
+        }
     }
 }
 
@@ -43,56 +54,65 @@ extension BackupLocation {
     }
 }
 
-/// The root is never created, because a missing one may be a volume that is not mounted.
+/// The root is never created, because a missing one may be a volume that is not mounted. Below it, only folders and
+/// regular files count: whoever can write there could plant a link to the node's own files.
 private struct DirectoryStore: ObjectStore {
     let root: String
-    let disk = SystemDisk()
 
     func write(_ name: String, next: () throws -> [UInt8]?) throws {
-        for slash in name.indices where name[slash] == "/" {
-            let folder = "\(root)/\(name[..<slash])"
-            if RawFile.makeDirectory(folder, permissions: 0o700) == 0 {
-                try disk.syncDirectory(Files.directory(of: folder))
+        let (path, last) = split(name)
+        var folder = try OpenDirectory(root)
+        for step in path {
+            try folder.makeFolder(step, permissions: 0o700)
+            guard let inner = try folder.folder(step) else {
+                throw BackupFailure.refused(
+                    "\(folder.path(of: step)) is not a folder, and a2 follows no link in a store: remove it, and check "
+                        + "who can write there")
             }
+            folder = inner
         }
-        let path = "\(root)/\(name)"
-        let unfinished = path + ".tmp"
-        let file = try Files.open(unfinished, for: .replace, permissions: 0o600)
-        defer { _ = RawFile.remove(unfinished) }
-        while let part = try next() { try Files.write(part, to: file.number, named: unfinished) }
-        try StreamFile.sync(file.number, named: unfinished)
-        try disk.rename(unfinished, to: path)
-        try disk.syncDirectory(Files.directory(of: path))
+        let unfinished = last + unfinishedSuffix
+        let file = try folder.createFile(unfinished, permissions: 0o600)
+        defer { try? folder.removeFile(unfinished) }
+        while let part = try next() { try Files.write(part, to: file.number, named: folder.path(of: unfinished)) }
+        try StreamFile.sync(file.number, named: folder.path(of: unfinished))
+        try folder.rename(unfinished, to: last)
+        try folder.sync()
     }
 
     func read(_ name: String, _ range: Range<Int>) throws -> [UInt8]? {
-        let path = "\(root)/\(name)"
-        guard let file = try unlessMissing({ try disk.open(path, for: .reading, permissions: 0) }) else {
-            // This fails if the whole store is away.
-            _ = try disk.list(root)
-            return nil
-        }
+        let (path, last) = split(name)
+        guard let file = try open(path)?.openFile(last).map(DiskFile.init) else { return nil }
+        let disk = SystemDisk()
         defer { disk.close(file) }
-        let part = range.clamped(to: 0..<(try disk.length(file, path: path)))
+        let part = range.clamped(to: 0..<(try disk.length(file, path: "\(root)/\(name)")))
         var bytes = ByteBuffer()
-        try disk.readAll(file, at: part.lowerBound, count: part.count, into: &bytes, path: path)
+        try disk.readAll(file, at: part.lowerBound, count: part.count, into: &bytes, path: "\(root)/\(name)")
         return bytes.array
     }
 
     func list(_ folder: String) throws -> [String] {
-        _ = try disk.list(root)
-        return try unlessMissing { try disk.list("\(root)/\(folder)") }?.sorted() ?? []
+        let (path, last) = split(folder)
+        return try open(path + [last])?.list().sorted() ?? []
     }
 
     func remove(_ name: String) throws {
-        try unlessMissing { try disk.remove("\(root)/\(name)") }
-        // This fails until the folder is empty.
-        try? disk.remove(Files.directory(of: "\(root)/\(name)"))
+        let (path, last) = split(name)
+        guard let folder = path.last, let outer = try open(path.dropLast()) else { return }
+        try outer.folder(folder)?.removeFile(last)
+        outer.removeFolderIfEmpty(folder)
     }
 
-    private func unlessMissing<Result>(_ body: () throws -> Result) throws -> Result? {
-        do { return try body() } catch let error as StorageError where error.errno == StorageError.noEntry {
-            return nil
-        }
+    private func split(_ name: String) -> (path: [String], last: String) {
+        var path = name.split(separator: "/").map(String.init)
+        let last = path.removeLast()
+        return (path, last)
+    }
+
+    /// Fails if the whole store is away.
+    private func open(_ path: [String]) throws -> OpenDirectory? {
+        var folder: OpenDirectory? = try OpenDirectory(root)
+        for step in path { folder = try folder?.folder(step) }
+        return folder
     }
 }

@@ -50,7 +50,7 @@ struct S3Store: ObjectStore {
         var names: [String] = []
         while true {
             let page = try client.request("GET", "", query: query)
-            names += page.texts(of: "Key").map { String($0.dropFirst(start.count)) }.filter { !$0.isEmpty }
+            names += page.texts(of: "Key").filter { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
             guard page.texts(of: "IsTruncated") == ["true"] else { return names }
             guard let token = page.texts(of: "NextContinuationToken").first, token != query["continuation-token"] else {
                 throw BackupFailure.unavailable("the store has not listed all of \(start)")

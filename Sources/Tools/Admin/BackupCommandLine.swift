@@ -7,7 +7,8 @@ extension Subcommand {
         flags: [SharedFlags.json, SharedFlags.quiet],
         verbs: [backupKey, backupSchedule, backupRun, backupList, backupVerify, backupRestore, backupPrune],
         description: "Each node sends a full backup of its files at intervals, and its log every few seconds. STORE is "
-            + "s3://BUCKET/PREFIX, or the absolute path of a directory that all nodes have mounted. See a2 help backup.",
+            + "s3://BUCKET/PREFIX, or the absolute path of a directory that all nodes have mounted. Below that "
+            + "directory, a2 follows no symbolic link. See a2 help backup.",
         manual: ManualNotes(
             exitStatuses: [
                 (ExitStatus.negative, "No complete backup covers the time, or a node could not send its own.")

@@ -1,5 +1,5 @@
 """`a2 backup`, with a directory and with SeaweedFS as the store: backups.py BINARY NAME."""
-import glob, gzip, http.server, urllib.parse, urllib.request
+import glob, gzip, hmac, http.server, resource, urllib.parse, urllib.request
 from fleet import *
 
 FLAGS = "--backup-log-seconds 1 --log-segment-bytes 1mb"
@@ -96,6 +96,69 @@ def small_target():
     target.call("CONFIG SET maxmemory 1gb")
     until(lambda: "restore-incomplete" in str(target.call("A2.HEALTH")))
     assert "300 keys" in tool(restore) and target.call("DBSIZE") == 300
+
+
+def forged_index(name, is_expired=True):
+    """As anyone can write it."""
+    cluster_id, node, start = name.split("-")
+    text = json.dumps({"version": 1, "cluster-id": cluster_id, "node": int(node), "from-ms": int(start), "expired": is_expired}) + "\n-"
+    return text + "\n" + hmac.new(b"\0", text.encode(), "sha256").hexdigest() + "\n"
+
+
+def planted_links():
+    node = Node(FLAGS)
+    store = schedule(node)
+    (current,) = (backup["id"] for backup in listing(store)["backups"])
+    linked, plain, pipe = (f"{current.split('-')[0]}-1-{start}" for start in (1, 2, 3))
+    os.mkdir("private"), os.mkdir(f"store/log/{plain}")
+    kept = [write(path, "mine") for path in ("private/1", "password", f"store/log/{plain}/notes", "store/full/notes")]
+    os.symlink(os.path.abspath("private"), f"store/log/{linked}")
+    for name in linked, plain:
+        write("forged", forged_index(name)), os.rename("forged", f"store/index/{name}")
+    sent_count = len(os.listdir(f"store/log/{current}"))
+    temporary = [f"store/log/{current}/{sent_count + ahead}.tmp" for ahead in range(2, 60)]
+    for path in temporary:
+        os.symlink(os.path.abspath("password"), "link"), os.rename("link", path)
+    until(lambda: not all(map(os.path.lexists, temporary)))
+    tool(f"backup run --node :{node.port}")
+    until(lambda: not any(os.path.exists(f"store/index/{name}") for name in (linked, plain)))
+    assert [os.path.exists(path) and pathlib.Path(path).read_bytes()[:9] for path in kept] == [b"mine"] * 4
+    os.mkfifo(f"store/index/{pipe}")
+    assert listing(store)["restorable"]
+    os.rename("store/full", "moved"), os.symlink(os.path.abspath("private"), "store/full")
+    assert "follows no link" in tool(f"backup run --node :{node.port}", 1) and os.listdir("private") == ["1"]
+
+
+def planted_names():
+    """A key in a bucket may have dots and question marks, which mean something else in a URL."""
+    name, deleted = "a" * 32 + "-1-1", []
+    objects = {f"own/index/{name}": forged_index(name), "own/full/../../victim": "", "own/index/x?acl": ""}
+    objects |= {f"own/log/{name}/{last}": "" for last in ("1", "../../../victim", "1?versionId=2")}
+
+    class Bucket(http.server.BaseHTTPRequestHandler):
+        def log_message(self, *_): pass
+
+        def reply(self, status, text=""):
+            self.send_response(status), self.send_header("Content-Length", len(text)), self.end_headers()
+            self.wfile.write(text.encode())
+
+        def do_GET(self):
+            path, _, query = self.path.removeprefix("/bucket/").partition("?")
+            if prefix := urllib.parse.parse_qs(query).get("prefix"):
+                return self.reply(200, "".join(f"<Key>{key}</Key>" for key in objects if key.startswith(prefix[0])))
+            self.reply(200, objects[path]) if path in objects else self.reply(404, "<Code>NoSuchKey</Code>")
+
+        def do_DELETE(self):
+            deleted.append(self.path), self.reply(204)
+
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Bucket)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    live = "a" * 32 + "-1-2"
+    objects[f"own/index/{live}"] = forged_index(live, is_expired=False)
+    os.environ.update(AWS_ENDPOINT_URL_S3=f"http://127.0.0.1:{server.server_port}", AWS_ACCESS_KEY_ID="a", AWS_SECRET_ACCESS_KEY="b")
+    tool(f"backup prune s3://bucket/own --all --cluster-id {name[:32]} --yes")
+    own = [f"log/{name}/1"] + [f"{folder}/{each}" for folder in ("full", "index") for each in (name, live)]
+    assert sorted(deleted) == sorted("/bucket/own/" + key for key in own), deleted
 
 
 def outage():
