@@ -1221,7 +1221,7 @@ complete -c a2 -n '__a2_is snapshot restore' -l db -x -d 'With --until: only thi
 complete -c a2 -n '__a2_is snapshot restore' -l limit -x -d 'With --until: list N keys of each category. Default: 5.'
 complete -c a2 -n '__a2_is snapshot restore' -l data-dir -x -a '(__fish_complete_directories)' -d 'Data directory to create.'
 complete -c a2 -n '__a2_is snapshot restore' -l node-id -x -d 'Id of the node that will use the directory. Default: the id in the snapshot.'
-complete -c a2 -n '__a2_is snapshot restore' -l force -d 'Replace an existing data directory. With --until: continue despite a warning.'
+complete -c a2 -n '__a2_is snapshot restore' -l force -d 'Replace the state in an existing data directory, once the new one is complete. That needs room for both. With --until: continue despite a warning.'
 complete -c a2 -n '__a2_is snapshot restore' -l keep-identity -d 'Keep the node\'s incarnation and replica id. Safe only if the node wrote nothing after the snapshot. Requires --force.'
 complete -c a2 -n '__a2_is snapshot restore' -l dry-run -d 'Report what would be done, and change nothing.'
 complete -c a2 -n '__a2_is snapshot restore' -l partial -d 'Accept a source that has only some partitions of a spread cluster.'

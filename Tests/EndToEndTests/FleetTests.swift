@@ -17,6 +17,10 @@ extension EndToEnd {
         @Test("Whoever writes to a store reaches nothing outside it", arguments: ["planted_links", "planted_names"])
         func untrustedStore(name: String) throws { try runSteps(name, of: "backups.py") }
 
+        @Test(
+            "--force keeps the old state until the new one is complete", arguments: ["forced_restore", "forced_setup"])
+        func forced(name: String) throws { try runSteps(name, of: "backups.py") }
+
         @Test("A restore fails if its target evicts keys")
         func smallTarget() throws { try runSteps("small_target", of: "backups.py") }
     }

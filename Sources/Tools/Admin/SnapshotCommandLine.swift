@@ -109,7 +109,9 @@ extension Subcommand {
             CommandFlag(
                 "node-id", value: "N", "Id of the node that will use the directory. Default: the id in the snapshot."),
             CommandFlag(
-                "force", "Replace an existing data directory. With --until: continue despite a warning."),
+                "force",
+                "Replace the state in an existing data directory, once the new one is complete. That needs room for "
+                    + "both. With --until: continue despite a warning."),
             CommandFlag(
                 "keep-identity",
                 "Keep the node's incarnation and replica id. Safe only if the node wrote nothing after the "

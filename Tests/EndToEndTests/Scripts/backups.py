@@ -161,6 +161,45 @@ def planted_names():
     assert sorted(deleted) == sorted("/bucket/own/" + key for key in own), deleted
 
 
+def contents(folder):
+    return {path: path.read_bytes() for path in pathlib.Path(folder).rglob("*") if path.is_file() and path.name != "LOCK"}
+
+
+def run_with_small_files(line, bytes_max, **options):
+    """Writes beyond that size fail, as on a full disk."""
+    def limit():
+        signal.signal(signal.SIGXFSZ, signal.SIG_IGN), resource.setrlimit(resource.RLIMIT_FSIZE, (bytes_max, bytes_max))
+    return subprocess.run([BINARY, *line.split()], preexec_fn=limit, capture_output=True, timeout=50, **options).returncode
+
+
+def forced_restore():
+    node = Node(FLAGS)
+    fill(node), node.call("SET large", os.urandom(100_000))
+    tool(f"snapshot save --node :{node.port} -o saved.a2s")
+    restore = f"snapshot restore saved.a2s --data-dir {node.directory} --force --as-new-writes"
+    assert "in use" in a2(restore).stderr and node.call("SET later 1") == b"OK"
+    node.stop()
+    notes = write(f"{node.directory}/notes", "mine")
+    before = contents(node.directory)
+    assert run_with_small_files(restore, 50_000) != 0 and contents(node.directory) == before
+    tool(restore)
+    node.start()
+    until(lambda: node.call("GET bank:1") == b"5")
+    check_filled(node)
+    assert node.call("GET later") is None and os.path.exists(notes)
+
+
+def forced_setup():
+    host = machine("eu")
+    setup = "cluster init --region eu --address 127.0.0.1 --no-start --force"
+    host("a2 " + setup)
+    before = contents(host.files)
+    assert run_with_small_files(setup, 100, env=host.environment) != 0 and contents(host.files) == before
+    host("a2 " + setup)
+    after = contents(host.files)
+    assert after.keys() == before.keys() and after != before
+
+
 def outage():
     node = Node(FLAGS + " --snapshot-keep 1 --snapshot-keep-hours 0")
     store = schedule(node)

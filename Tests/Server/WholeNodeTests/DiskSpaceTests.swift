@@ -1,4 +1,5 @@
 /// A node frees its full disk without help from outside.
+import A2Admin
 import A2RESP
 import A2RESPClient
 import A2Simulator
@@ -16,6 +17,25 @@ import Testing
             disk.capacityBytes = disk.usedBytes
             cluster.start(cluster[1])
             cluster.expect(cluster.ask(cluster[1], "GET k").text == "v", "the key is lost")
+        }
+    }
+
+    @Test("A restore that has no room beside the old state says so, and changes nothing") func restore() {
+        simulate(Layout(regions: [1])) { cluster in
+            let node = cluster[1]
+            func snapshot(_ line: String) -> (isSuccess: Bool, output: String) {
+                cluster.run(.snapshot, line, on: node, main: SnapshotMain.run)
+            }
+            cluster.ask(node, "SET large \(String(repeating: "x", count: 100_000))")
+            cluster.expect(snapshot("save --node \(node.endpoint) -o /tmp/s.a2s").isSuccess, "nothing is saved")
+            cluster.ask(node, "SET later 1")
+            cluster.stop(node)
+            node.machine.disk.capacityBytes = node.machine.disk.usedBytes + 50_000
+            let (isSuccess, output) = snapshot("restore /tmp/s.a2s --data-dir /data --force")
+            cluster.expect(!isSuccess && output.contains("Nothing was changed"), "the restore says: \(output)")
+            node.machine.disk.capacityBytes = .max
+            cluster.start(node)
+            cluster.expect(cluster.ask(node, "GET later").text == "1", "the old state is lost")
         }
     }
 

@@ -8,6 +8,7 @@
 ///     snapshot/       00000001.a2s …
 ///     strong/         a folder for each strong keyspace, see `StrongFormat`
 ///     backup          how far its backups have got, see `BackupState`
+///     a2-restore.*/   only during a restore, see `replaceState`
 ///
 /// The identity is created last and marks a new directory as complete. After an earlier crash, the next start finishes
 /// it.
@@ -45,6 +46,7 @@ public struct DataDirectory: ~Copyable {
             _ = try Self.checkContents(path, on: disk, mayBeNew: true, logFileName: logFileName)
             let held = try Self.hold(path, on: disk, processIdentifier)
             do throws(StorageError) {
+                try Self.finishReplacement(in: path, on: disk)
                 isNew = try !Self.checkContents(path, on: disk, mayBeNew: true, logFileName: logFileName)
                 try Self.completeLayout(path, on: disk, isNew: isNew)
             } catch {
@@ -74,7 +76,7 @@ public struct DataDirectory: ~Copyable {
 
     deinit { if let lock { disk.close(lock) } }
 
-    private static func makeDirectory(_ path: String, on disk: any Disk) throws(StorageError) {
+    static func makeDirectory(_ path: String, on disk: any Disk) throws(StorageError) {
         do throws(StorageError) {
             try disk.makeDirectory(path, permissions: FileNames.directoryPermissions)
         } catch {
@@ -95,6 +97,13 @@ public struct DataDirectory: ~Copyable {
     ) throws(StorageError) -> Bool {
         let names = try disk.list(path)
         if names.contains(FileNames.identity) { return true }
+        let isReplaced = try hasCommittedReplacement(path, names: names, on: disk)
+        if isReplaced, mayBeNew { return true }
+        if isReplaced || names.contains(FileNames.restoring) {
+            throw StorageError(
+                .missing, path, "a restore into it has not finished",
+                advice: [isReplaced ? "start the node, which finishes it" : "run the restore again"])
+        }
         let own: Set<String> = [FileNames.lock, FileNames.manifest, FileNames.log, FileNames.snapshot]
         let foreign = names.filter { name in
             // A shell may have redirected the output of this process here.
@@ -124,7 +133,7 @@ public struct DataDirectory: ~Copyable {
         return false
     }
 
-    private static func hold(_ path: String, on disk: any Disk, _ processIdentifier: Int) throws(StorageError)
+    static func hold(_ path: String, on disk: any Disk, _ processIdentifier: Int) throws(StorageError)
         -> DiskFile
     {
         let lockPath = FileNames.join(path, FileNames.lock)

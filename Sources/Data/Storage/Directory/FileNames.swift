@@ -5,6 +5,9 @@ enum FileNames {
     static let manifest = "MANIFEST"
     static let log = "log"
     static let snapshot = "snapshot"
+    /// The folder with the new state during a replacement, before and after the old state is removed.
+    static let restoring = "a2-restore.writing"
+    static let restored = "a2-restore.moving"
     /// The preallocated segment. It gets its number when the log reaches it.
     static let spareSegment = "next"
     static let syncMark = "synced"

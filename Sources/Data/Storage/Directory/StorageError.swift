@@ -71,6 +71,7 @@ public struct StorageError: Error, Equatable, Sendable {
     public static let inputOutput: Int32 = 5
     public static let exists: Int32 = 17
     public static let noSpace: Int32 = 28
+    public static let notEmpty: Int32 = 39
     public static let quotaExceeded: Int32 = 122
 }
 

@@ -185,17 +185,15 @@ struct NodeSetup {
         sized.usableMemoryBytes = ProcessFacts.usableMemoryBytes
         let percent = sized.memoryShares.largestMaxmemoryBytes / (sized.memoryShares.processBytes / 100 + 1)
         if settings.integer(.memoryLimit) == 0 { fill(.maxmemory, .text("\(min(max(percent, 10), 70))%")) }
-        _ = RawFile.remove(FoundingMark.path(besideConfiguration: configurationPath))
         let files: [(Option, String)] = [
             (.passwordFile, "password"), (.peerSecretFile, "peer-secret"), (.tlsCertFile, "node.crt"),
             (.tlsKeyFile, "node.key"), (.peerKeyFile, "peer.key"),
         ]
         for (option, name) in files { set(option, .text(path(name))) }
-        for file in ClusterFile.allCases {
-            _ = RawFile.remove(path(file.rawValue))
-            if let text = contents[file] { try create(path(file.rawValue), text, isSecret: file.isSecret) }
+        var newFiles = ClusterFile.allCases.compactMap { file in
+            contents[file].map { NewFile(path: path(file.rawValue), text: $0, isSecret: file.isSecret) }
         }
-        try create(path("peer.key"), keySeed.hexadecimal + "\n", isSecret: true)
+        newFiles.append(NewFile(path: path("peer.key"), text: keySeed.hexadecimal + "\n", isSecret: true))
         let advertised = try Endpoint(uri: settings.text(.advertise)).host
         var names: [String] = []
         for name in addresses + [advertised, "localhost", "127.0.0.1", "::1"] where !names.contains(name) {
@@ -203,20 +201,38 @@ struct NodeSetup {
         }
         do {
             let server = try Issuer(pem: contents[.issuer] ?? "").serverFiles(hosts: names)
-            try create(path("node.key"), server.key, isSecret: true)
-            try create(path("node.crt"), server.certificates, isSecret: false)
-        } catch let failure as TLSFailure { throw ToolFailure.refused(failure.description) }
-        try create(
-            configurationPath, configuration(localHost: servesLoopback ? "127.0.0.1" : advertised), isSecret: false)
-        _ = RawFile.syncDirectory(directory)
+            newFiles.append(NewFile(path: path("node.key"), text: server.key, isSecret: true))
+            newFiles.append(NewFile(path: path("node.crt"), text: server.certificates, isSecret: false))
+        } catch { throw ToolFailure.refused(error.description) }
+        let text = configuration(localHost: servesLoopback ? "127.0.0.1" : advertised)
+        newFiles.append(NewFile(path: configurationPath, text: text, isSecret: false))
+        try install(newFiles)
     }
 
     private var servesLoopback: Bool { settings.list(.bind).contains { ["*", "0.0.0.0", "127.0.0.1"].contains($0) } }
 
-    private func create(_ path: String, _ text: String, isSecret: Bool) throws(SystemError) {
-        // An earlier file would keep its permissions.
-        for stale in [path, path + ".new"] { _ = RawFile.remove(stale) }
-        try Files.replace(path, with: Array(text.utf8), permissions: isSecret ? 0o600 : 0o644)
+    private struct NewFile {
+        let path: String
+        let text: String
+        let isSecret: Bool
+
+        var draftPath: String { path + ".setup" }
+    }
+
+    /// With --force, the files of the earlier node stay until all new ones are on the disk.
+    private func install(_ files: [NewFile]) throws(SystemError) {
+        defer { for file in files { _ = RawFile.remove(file.draftPath) } }
+        for file in files {
+            // An earlier draft would keep its permissions.
+            _ = RawFile.remove(file.draftPath)
+            let draft = try Files.open(file.draftPath, for: .replace, permissions: file.isSecret ? 0o600 : 0o644)
+            try Files.write(Array(file.text.utf8), to: draft.number, named: file.draftPath)
+            try StreamFile.sync(draft.number, named: file.draftPath)
+        }
+        let earlier = Self.fileNames.map(path) + [FoundingMark.path(besideConfiguration: configurationPath)]
+        for path in earlier where !files.contains(where: { $0.path == path }) { _ = RawFile.remove(path) }
+        for file in files { try StreamFile.rename(file.draftPath, to: file.path) }
+        _ = RawFile.syncDirectory(directory)
     }
 
     private func configuration(localHost: String) -> String {

@@ -66,13 +66,13 @@ public enum RestoreVerb {
         strong: SeparatedSnapshot? = nil
     ) throws -> Int32 {
         let plan = try RestorePlan(survey, tool)
-        try prepare(path, tool)
-        do {
-            if !tool.has("dry-run") { try plan.carryOut(source, path, strong: strong) }
-        } catch {
-            if case .busy = (error as? StorageError)?.kind { throw error }
-            removeUnfinished(path)
-            throw error
+        try checkTarget(path, tool)
+        try checkRoom(in: path, neededBytes: survey.stateBytes + (strong?.strongByteCount ?? 0))
+        if !tool.has("dry-run") {
+            try DataDirectory.replaceState(in: path, on: SystemDisk(), processIdentifier: Int(ProcessFacts.id)) {
+                try plan.write(source, strong: strong, into: $0)
+            }
+            _ = RawFile.remove(path + "/" + SourceLogin.fileName)
         }
         if tool.isJSON || tool.has("dry-run") || !tool.isQuiet {
             plan.report(path, strongKeyCount: strong?.strongKeyCount ?? 0, tool)
@@ -87,8 +87,8 @@ public enum RestoreVerb {
         return ExitStatus.success
     }
 
-    /// Rejects a non-empty directory, or clears it with --force.
-    private static func prepare(_ path: String, _ tool: Tool) throws {
+    /// Rejects a directory that is not empty, unless it is a data directory and --force is given.
+    private static func checkTarget(_ path: String, _ tool: Tool) throws {
         var error: Int32 = 0
         guard let names = RawFile.list(path, error: &error) else {
             guard error == -StorageError.noEntry || error == StorageError.noEntry else {
@@ -101,9 +101,13 @@ public enum RestoreVerb {
         guard left.contains("identity") || left.contains("LOCK") else {
             throw ToolFailure.refused("\(path) is neither empty nor an a2 data directory: choose another --data-dir")
         }
-        // A restore that failed leaves a lock and empty folders.
+        // A restore that failed leaves a lock, and after a crash also a part of its files.
         let isUnused =
-            !left.contains("identity") && left.allSatisfy { (try? SystemDisk().list(path + "/" + $0))?.isEmpty ?? true }
+            !left.contains("identity")
+            && left.allSatisfy {
+                DataDirectory.isUnfinishedReplacement($0, in: path, on: SystemDisk())
+                    || (try? SystemDisk().list(path + "/" + $0))?.isEmpty ?? true
+            }
         if tool.has("until"), !isUnused {
             throw ToolFailure.refused(
                 "\(path) already contains a node's data and history: --until needs a new --data-dir")
@@ -111,49 +115,16 @@ public enum RestoreVerb {
         guard tool.has("force") || isUnused else {
             throw ToolFailure.refused("\(path) already contains a node's data; --force replaces it")
         }
-        if tool.has("dry-run") { return }
-        // No node may be serving from it.
-        do {
-            let directory = try DataDirectory(path, on: SystemDisk(), for: .reading)
-            _ = directory.path
-        } catch {
-            if case .busy = error.kind { throw error }
-        }
-        try clear(path, left)
     }
 
-    /// Cleans up after a failure such as a full disk, so that a retry finds it empty.
-    private static func removeUnfinished(_ path: String) {
-        guard let names = try? SystemDisk().list(path), !names.contains("identity") else { return }
-        try? clear(path, names)
-    }
-
-    /// Removes only a data directory's own files.
-    private static func clear(_ path: String, _ names: [String]) throws {
-        // The identity goes first: a directory without one is new, whatever else is left in it.
-        for name in ["identity", "MANIFEST", SourceLogin.fileName, BackupState.fileName] where names.contains(name) {
-            try remove(path + "/" + name)
-        }
-        for folder in ["log", "snapshot", "strong"] where names.contains(folder) {
-            try removeContents(of: path + "/" + folder)
-        }
-    }
-
-    private static func removeContents(of folder: String) throws {
-        for name in try SystemDisk().list(folder) {
-            let path = folder + "/" + name
-            guard SnapshotOpening.isDirectory(path) else {
-                try remove(path)
-                continue
-            }
-            try removeContents(of: path)
-            try SystemDisk().remove(path)
-        }
-    }
-
-    private static func remove(_ path: String) throws {
-        let result = RawFile.remove(path)
-        if result < 0 { throw StorageError.system("remove", path, errno: -result) }
+    private static func checkRoom(in path: String, neededBytes: Int) throws(ToolFailure) {
+        guard let space = MachineFacts.diskSpace(path) ?? MachineFacts.diskSpace(Files.directory(of: path)),
+            space.freeBytes < neededBytes
+        else { return }
+        throw .refused(
+            "\(path) has \(String(humanBytes: space.freeBytes)) free, and the restored data needs about "
+                + "\(String(humanBytes: neededBytes)) beside what is there now. Nothing was changed. Make room, or "
+                + "choose another --data-dir")
     }
 
     // MARK: into a running node
@@ -284,10 +255,10 @@ struct RestorePlan {
         return identity
     }
 
-    /// The identity is written last, so a directory left incomplete by a crash counts as new.
-    func carryOut(_ source: any SnapshotSource, _ path: String, strong: SeparatedSnapshot?) throws {
-        let directory = try DataDirectory(
-            path, on: SystemDisk(), for: .serving(processIdentifier: Int(ProcessFacts.id)))
+    /// The identity is written last, because it marks the directory as complete.
+    func write(_ source: any SnapshotSource, strong: SeparatedSnapshot?, into directory: borrowing DataDirectory) throws
+    {
+        let path = directory.path
         var manifest = try Manifest.read(from: directory)
         let header = SnapshotHeader(
             createdUnixMilliseconds: survey.header.createdUnixMilliseconds, owner: owner,

@@ -148,6 +148,8 @@ final class SeparatedSnapshot: SnapshotSource {
     private var cells: [Cells] = []
     private var latestStamp = Stamp.zero
 
+    /// Known after `forEachSection`.
+    var strongByteCount: Int { cells.reduce(0) { $0 + $1.bytes.count } }
     var name: String { source.name }
     var description: SnapshotDescription {
         get throws(ToolFailure) { SnapshotDescription(header: try source.description.header, footer: nil) }
