@@ -15,8 +15,10 @@ public enum Socket {
     public static func listen(
         address: String, port: UInt16, backlog: Int = 511, sharingPort: Bool = false
     ) throws(SystemError) -> Descriptor {
+        // A simulated machine has one address, of IPv4.
         let listener =
-            simulated?.listen(port: port) ?? a2_listen(address, port, Int32(clamping: backlog), sharingPort ? 1 : 0)
+            simulated.map { address.contains(":") ? -EAFNOSUPPORT : $0.listen(port: port) }
+            ?? a2_listen(address, port, Int32(clamping: backlog), sharingPort ? 1 : 0)
         let name = address.contains(":") ? "[\(address)]" : address
         return Descriptor(owning: try check(listener, "listen on \(name):\(port)"))
     }

@@ -11,6 +11,9 @@ public struct SocketAddress: Sendable, CustomStringConvertible {
     public static func resolve(
         _ host: String, port: UInt16, numbersOnly: Bool = false
     ) throws(SystemError) -> [SocketAddress] {
+        if let simulated, !numbersOnly {
+            return try resolve(simulated.resolve(host) ?? host, port: port, numbersOnly: true)
+        }
         var found = [a2_address](repeating: a2_address(), count: countMax)
         let count = found.withUnsafeMutableBufferPointer { buffer -> Int32 in
             guard let start = buffer.baseAddress else { return 0 }

@@ -36,6 +36,8 @@ public protocol SystemCalls: AnyObject {
     func makeEvent() -> Int32
     func setEvent(_ descriptor: Int32, isSignalled: Bool) -> Int32
 
+    /// The IP address of a host name; nil if it has none.
+    func resolve(_ name: String) -> String?
     func listen(port: UInt16) -> Int32
     func accept(_ listener: Int32) -> Int32
     func beginConnecting(to address: String) -> Int32

@@ -24,6 +24,33 @@ import Testing
         }
     }
 
+    @Test("Votes reach a member whose link was made under a name that now leads elsewhere")
+    func staleNames() {
+        simulate(Layout(hasSecret: true)) { cluster in
+            func publish(_ ids: [Int]) {
+                for (name, id) in zip(1..., ids) { cluster.network.names["a2-\(name).test"] = cluster[id].machine }
+            }
+            publish([1, 2, 3])
+            for node in cluster.nodes {
+                cluster.stop(node)
+                node.hasSeeds = false
+                node.options = ["advertise=a2-\(node.id).test:16379"] + (1...3).map { "peer=a2-\($0).test:16379" }
+                cluster.start(node)
+                cluster.awaitPlacement()
+            }
+            cluster.stop(cluster[1])
+            publish([1, 3, 2])
+            cluster.start(cluster[1])
+            cluster.awaitPlacement()
+            publish([1, 2, 3])
+            // The links for votes are first dialled now.
+            cluster.ask(cluster[2], "A2.KEYSPACE CREATE s PREFIX s:")
+            cluster.ask(cluster[2], "A2.KEYSPACE OWNER s 2")
+            for node in cluster.nodes { cluster.ask(node, "SET s:lock \(node.id)") }
+            cluster.expect("GET s:lock", at: 1, gives: "3")
+        }
+    }
+
     @Test("A paused node delays no other: its link is dropped, and restored when it resumes") func standstill() {
         simulate(pair) { cluster in
             cluster.pause(cluster[2]) {

@@ -23,6 +23,8 @@ public final class SimNetwork {
 
     /// The unread bytes after which a sender has to wait.
     public var windowBytes = 256 << 10
+    /// The name service: where each host name leads now.
+    public var names: [String: SimMachine] = [:]
     let scheduler: SimScheduler
     var machinesWithoutPower: Set<Int> = []
     fileprivate var listeners: [SimAddress: SimListener] = [:]

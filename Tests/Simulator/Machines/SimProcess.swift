@@ -245,6 +245,8 @@ public final class SimProcess: SystemCalls {
         SimAddress(machine: machine.number, port: port == 0 ? 32768 + scheduler.nextNumber() % 32768 : port)
     }
 
+    public func resolve(_ name: String) -> String? { machine.network.names[name]?.host }
+
     public func listen(port: UInt16) -> Int32 {
         SimListener(localAddress(port: Int(port)), machine.network).map(add) ?? -EADDRINUSE
     }

@@ -159,13 +159,13 @@ extension PeerNetwork {
         }
         var next = Int64.max
         for link in upstreams where formation.isMember {
-            guard let node = link.peer?.node, node != nodeID, let target = link.target else { continue }
+            guard let node = link.peer?.node, node != nodeID, let address = ownAddress(ofPeerOn: link) else { continue }
             let (due, nextMilliseconds) = directLinks.takeDue(to: node, from: nodeID, now)
             for direct in due {
                 if let helper = link.helper {
                     dial(Tunnels.Request(target: direct.number, helper: helper, destination: node), now)
                 } else {
-                    actions.append(.dial(target: direct.number, address: targets[target].address))
+                    actions.append(.dial(target: direct.number, address: address))
                 }
             }
             next = min(next, nextMilliseconds)

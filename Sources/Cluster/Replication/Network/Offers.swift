@@ -33,14 +33,14 @@ extension PeerNetwork {
     func maintainOffers(_ now: Moment) {
         let former = exchange(&offers.dueMilliseconds, with: [:])
         for link in upstreams where link.helper == nil {
-            guard let peer = link.peer, let index = link.target, needsOffers(peer) else { continue }
+            guard let peer = link.peer, needsOffers(peer), let address = ownAddress(ofPeerOn: link) else { continue }
             let due = former[peer.node] ?? now.monotonicMilliseconds + settings.timing.tunnelMilliseconds
             offers.dueMilliseconds[peer.node] = due
             guard now.monotonicMilliseconds >= due,
                 links.count(where: { $0.offer == .made(to: peer.node) }) < Offers.openCountMax,
                 offers.dialling.insert(peer.node).inserted
             else { continue }
-            actions.append(.dial(target: Offers.targetOffset + Int(peer.node), address: targets[index].address))
+            actions.append(.dial(target: Offers.targetOffset + Int(peer.node), address: address))
         }
         for link in links where !link.isClosing {
             if case .received(let node) = link.offer { useIfWanted(link, from: node) }

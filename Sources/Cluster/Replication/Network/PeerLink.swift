@@ -34,6 +34,8 @@ final class PeerLink {
     var peer: PeerIdentity? { didSet { peerReplica = peer?.replica } }
     /// Every frame is checked against it, and reading `peer` copies the whole identity.
     private(set) var peerReplica: Replica?
+    /// On a link that this node has dialled itself, the IP address and port at which the other end has answered.
+    var socketAddress: PeerAddress?
     /// The highest version of the peer protocol that both ends speak, once the handshake has succeeded.
     var protocolVersion: UInt8 = 0
     /// The member through which the connection is tunnelled.

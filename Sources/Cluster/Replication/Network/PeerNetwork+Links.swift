@@ -55,6 +55,15 @@ extension PeerNetwork {
         entry.node == nodeID && Incarnation.isOfOneDirectory(entry.incarnation, incarnation)
     }
 
+    /// Where to open further connections to the peer of an upstream link that has no helper.
+    ///
+    /// The link may have been dialled under a name that is not the peer's own, such as a seed or the stale name of another
+    /// member. That name can lead elsewhere by now, and the peer's own may be out of this node's reach.
+    func ownAddress(ofPeerOn link: PeerLink) -> PeerAddress? {
+        guard let dialled = link.target.map({ targets[$0].address }) else { return nil }
+        return dialled == link.peer?.address ? dialled : link.socketAddress ?? dialled
+    }
+
     /// A peer that has connected to this node is reachable, so skip the backoff.
     func dialAtOnce(_ identity: PeerIdentity, _ now: Moment) {
         for index in targets.indices
@@ -125,6 +134,7 @@ extension PeerNetwork {
                 .dialler, LinkPlace(name: address, socket: socket),
                 secretChoice: index.map { targets[$0].secretChoice } ?? 0), tableVersion: members.version,
             now)
+        link.socketAddress = try? PeerAddress(socket)
         link.tunnelRequest = request
         link.helper = helper
         link.offer = offeredTo.map { .made(to: $0) }

@@ -97,9 +97,9 @@ extension PeerNetwork {
 
     func dial(_ request: Tunnels.Request, _ now: Moment) {
         if request.helper == request.destination { return awaitOffer(for: request, now) }
-        guard let index = directUpstream(to: request.helper)?.target else { return abandon(request, now) }
+        guard let address = directUpstream(to: request.helper).flatMap(ownAddress) else { return abandon(request, now) }
         tunnels.dialling[request.target] = request
-        actions.append(.dial(target: request.target, address: targets[index].address))
+        actions.append(.dial(target: request.target, address: address))
     }
 
     /// Another attempt for the same target may be under way, so this leaves `dialling` and `agreed` alone.
@@ -128,9 +128,9 @@ extension PeerNetwork {
             return openTunnel(from: source, to: destination, at: .thisNode, link)
         }
         guard link.handshake.awaitsHello, link.offer == nil else { return close(link) }
-        if let index = directUpstream(to: destination)?.target {
+        if let address = directUpstream(to: destination).flatMap(ownAddress) {
             probe("a member serves a tunnel")
-            return openTunnel(from: source, to: destination, at: .address(targets[index].address), link)
+            return openTunnel(from: source, to: destination, at: .address(address), link)
         }
         guard tunnels.helpers[destination] == destination else { return close(link) }
         let request = Tunnels.Request(
