@@ -49,6 +49,19 @@ import Testing
         }
     }
 
+    @Test("Piped input starts no shell, and -c does")
+    func shell() throws {
+        let server = try ServerProcess.start(.a2)
+        let directory = try TemporaryDirectory()
+        let path = directory.file("planted")
+        for line in ["SET k v | touch \(path)", "PING |touch \(path)", ":set > \(path)"] {
+            let refused = try console(server, [], input: line + "\n")
+            #expect(refused.exit == .exited(2) && !FileManager.default.fileExists(atPath: path), "\(line)")
+        }
+        #expect(try console(server, [], input: "EXISTS k\nECHO '| a'\n").output == "0\n| a\n")
+        #expect(try console(server, ["-c", "PING | tr P D"]).output == "DONG\n")
+    }
+
     @Test("Statuses say what happened")
     func statuses() throws {
         let server = try ServerProcess.start(.a2)

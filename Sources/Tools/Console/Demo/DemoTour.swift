@@ -166,7 +166,7 @@ struct DemoTour {
         switch action {
         case .line(let line):
             say("> " + line, .name)
-            let status = session.run(line: line)
+            let status = session.run(line: line, isFromPerson: false)
             // A view that finds the difference has done what the tour wants to show.
             return status == ExitStatus.negative && line.hasPrefix(":") ? ExitStatus.success : status
         case .refused(let line):

@@ -71,7 +71,7 @@ struct KeyAction {
         Terminal.print("Saving \(count(keys.count)) in \(path).\n")
         do {
             let export = KeyExport(ask: session.askOwner) { [descriptor = file.number] words in
-                // Every argument has quotes, because the console would pass what follows a bare | to the shell.
+                // Every argument has quotes, because the console refuses a line with a bare |.
                 let line =
                     ([Quoting.word(words[0])] + words.dropFirst().map(Quoting.quoted)).joined(separator: " ") + "\n"
                 try Files.write(Array(line.utf8), to: descriptor, named: path)

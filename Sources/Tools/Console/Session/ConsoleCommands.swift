@@ -131,7 +131,8 @@ public struct ConsoleCommand: Sendable {
             + "clear clears the screen, and quit exits.",
         "N COMMAND runs a command N times. COMMAND | SHELL pipes the reply or view to a shell command.",
         "VIEW > FILE saves a view, and VIEW >> FILE appends it. A view is printed as JSON if it goes to "
-            + "jq or to a .json file.",
+            + "jq or to a .json file. Both | and > work only at the terminal and with -c. In piped input or a file, such a "
+            + "line is refused.",
         "A line continues while a quote is open. Ctrl-X Ctrl-E opens it in the editor. Grey text after "
             + "the cursor shows the syntax, or a suggestion from the history that the right arrow accepts.",
         "The down arrow enters the completion menu. Return or Tab accepts the selected word.",

@@ -52,10 +52,10 @@ public enum ConsoleMain {
         case .lines where plan.isOnTerminal: return InteractiveConsole.run(session)
         case .lines:
             var input = InputLines()
-            return run(session, namesLine: true) { input.next() }
+            return run(session, namesLine: true, isFromPerson: Terminal.isTerminal(0)) { input.next() }
         case .commands(let lines):
             var rest = lines[...]
-            return run(session, namesLine: false) { rest.popFirst() }
+            return run(session, namesLine: false, isFromPerson: true) { rest.popFirst() }
         case .command(let words): return try repeated(words, plan, session)
         case .mode(let mode): return try mode.run(session, plan)
         }
@@ -63,7 +63,9 @@ public enum ConsoleMain {
 
     /// An error ends the script, unless --no-fail is given. After a view has found a fault, only further views run: a
     /// report should be complete, but a command may depend on the check before it.
-    private static func run(_ session: ConsoleSession, namesLine: Bool, next: () -> String?) -> Int32 {
+    private static func run(_ session: ConsoleSession, namesLine: Bool, isFromPerson: Bool, next: () -> String?)
+        -> Int32
+    {
         var number = 0
         var result = ExitStatus.success
         func stop(_ status: Int32, _ place: String) -> Int32 {
@@ -77,7 +79,7 @@ public enum ConsoleMain {
             if result != ExitStatus.success, !isView, !word.isEmpty, !word.hasPrefix("#") {
                 return stop(result, "before")
             }
-            let status = session.run(line: line)
+            let status = session.run(line: line, isFromPerson: isFromPerson)
             if session.isQuitting { return status }
             if status == ExitStatus.success || session.settings.goesOnAfterErrors { continue }
             guard isView, status == ExitStatus.negative else { return stop(status, "at") }

@@ -8,12 +8,18 @@ import A2RESP
 import A2RESPClient
 
 extension ConsoleSession {
-    /// Runs a line as typed. Returns the status it would end a script with.
-    func run(line: String) -> Int32 {
+    /// Returns the status that the line would end a script with. Only a line that a person has typed, or given with -c,
+    /// may start a shell. Any other may have been made from data, such as the names of keys.
+    func run(line: String, isFromPerson: Bool) -> Int32 {
         let text = line.trimmingBlanks
         if text.isEmpty || text.hasPrefix("#") { return ExitStatus.success }
         output.begin()
-        if let (command, shell) = Self.splitPipe(text) { return pipe(command, to: shell) }
+        if let (command, shell) = Self.splitPipe(text) {
+            if isFromPerson { return pipe(command, to: shell) }
+            return fail(
+                "the line was not run, because | and > start a shell only at the terminal or with -c. Put quotes around "
+                    + "an argument that begins with |", ExitStatus.usage)
+        }
         guard var words = Quoting.words(of: text), !words.isEmpty else {
             return fail("Invalid argument(s)", ExitStatus.usage)
         }

@@ -62,7 +62,7 @@ enum InteractiveConsole {
                 editor.remember(remembered)
                 history?.append(remembered)
             }
-            if !isBlank { stopAhead(session.run(line: line), session, editor) }
+            if !isBlank { stopAhead(session.run(line: line, isFromPerson: true), session, editor) }
         }
         return session.isQuitting && a2_console_signals_peek() & Int32(A2_SIGNALLED_END) != 0 ? 143 : 0
     }
@@ -113,7 +113,7 @@ enum InteractiveConsole {
         for (number, line) in contents.split(separator: 0x0A, omittingEmptySubsequences: false).enumerated() {
             let text = String(decoding: line, as: UTF8.self).trimmingBlanks
             if text.isEmpty || text.hasPrefix("#") { continue }
-            let status = session.run(line: text.hasPrefix("set ") ? ":" + text : text)
+            let status = session.run(line: text.hasPrefix("set ") ? ":" + text : text, isFromPerson: false)
             if status != ExitStatus.success { Terminal.printError("in line \(number + 1) of \(path)\n") }
         }
     }

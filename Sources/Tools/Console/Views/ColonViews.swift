@@ -39,7 +39,7 @@ enum ColonViews {
         var hasOtherNodes = false
         context.runLine = { [viewed = context.endpoints.map(\.description)] line in
             session.converse {
-                _ = session.run(line: line)
+                _ = session.run(line: line, isFromPerson: true)
                 hasOtherNodes = session.viewedNodes.map(\.description) != viewed
                 return !hasOtherNodes
             }
