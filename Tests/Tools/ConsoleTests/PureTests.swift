@@ -68,9 +68,15 @@ import Testing
             "AUTH x", "auth u x", "HELLO 3 AUTH u x", "ACL SETUSER joe >x", "CONFIG SET requirepass x",
             "config set maxmemory 1 masterauth x", "MIGRATE h 1 k 0 1 AUTH x", "@nyc AUTH x", "3 AUTH x",
             ":watch 1s auth x", "auht x", "redis-cli -a x", "connect redis://:x@h", "@redis://:x@h:1 PING",
-            "CONFIG SET primaryauth x",
+            "CONFIG SET primaryauth x", "SENTINEL SET main auth-pass x", "@eu sentinel config set sentinel-pass x",
+            "A2.RECORDS SET config:requirepass x", "A2.RECORDS SET rotation:password x", "A2.REDEEM x key",
+            "CONFG SET requirepass x", "ACL SETUSR joe >x", "OTHER.CONFIG SET api-token x",
+            "REPLICAOF redis://:x@h 1", "MIGRATE h AUTH x",
         ] { #expect(Caution.isSecret(words(line)), "\(line)") }
-        for line in ["GET auth", "HELLO 3", "ACL WHOAMI", "CONFIG GET requirepass", "CONFIG SET maxmemory 1"] {
+        for line in [
+            "GET auth", "HELLO 3", "ACL WHOAMI", "CONFIG GET requirepass", "CONFIG SET maxmemory 1", "GTE k",
+            "SENTINEL SET main quorum 2", "HSET user:1 mail a@b", ":show user:1 --nodes",
+        ] {
             #expect(!Caution.isSecret(words(line)), "\(line)")
         }
     }

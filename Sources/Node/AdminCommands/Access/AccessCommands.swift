@@ -11,12 +11,13 @@ private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
 private let edits: CommandFlags = [flags, .managesUsers, .mayReplicate]
 
 private func row(
-    _ name: StaticString, arity: Int, impact: CommandImpact, flags: CommandFlags, arguments: StaticString = "",
-    summary: StaticString, complexity: StaticString = "O(1)", handler: @escaping Handler
+    _ name: StaticString, arity: Int, impact: CommandImpact, flags: CommandFlags, secrets: SecretArguments? = nil,
+    arguments: StaticString = "", summary: StaticString, complexity: StaticString = "O(1)", handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: arity, impact: impact, flags: flags, arguments: arguments, summary: summary, since: "6.0.0",
-        group: "server", complexity: complexity, handler: handler)
+        name: name, arity: arity, impact: impact, flags: flags, secrets: secrets, arguments: arguments,
+        summary: summary,
+        since: "6.0.0", group: "server", complexity: complexity, handler: handler)
 }
 
 let accessCommands: [Command] = [
@@ -31,7 +32,7 @@ let accessCommands: [Command] = [
                 complexity: "O(N) for the N commands that a2 implements.", handler: aclCategories),
             row(
                 "DELUSER", arity: -3, impact: .endangers("deletes users, and closes their connections"), flags: edits,
-                arguments: "username [username ...]",
+                secrets: .all(from: 2), arguments: "username [username ...]",
                 summary: "Removes users and disconnects their clients: on all nodes, unless this node has an aclfile.",
                 complexity: "O(N) for N stored rules.",
                 handler: aclDeleteUser),
@@ -45,7 +46,7 @@ let accessCommands: [Command] = [
                 summary: "Replies with random bits from the operating system in hexadecimal, 256 by default.",
                 handler: aclNewPassword),
             row(
-                "GETUSER", arity: 3, impact: .reads, flags: flags, arguments: "username",
+                "GETUSER", arity: 3, impact: .reads, flags: flags, secrets: .all(from: 2), arguments: "username",
                 summary: "Shows one user's flags, password hashes, and permitted commands, keys and channels.",
                 complexity: "O(N) for a user with N rules.", handler: aclGetUser),
             row(
@@ -70,7 +71,8 @@ let accessCommands: [Command] = [
                 complexity: "O(N) for N rules in total.",
                 handler: aclSave),
             row(
-                "SETUSER", arity: -3, impact: .administers, flags: edits, arguments: "username [rule [rule ...]]",
+                "SETUSER", arity: -3, impact: .administers, flags: edits, secrets: .all(from: 2),
+                arguments: "username [rule [rule ...]]",
                 summary: "Applies rules to a new or existing user: on all nodes, unless this node has an aclfile.",
                 complexity: "O(N) for N stored rules.",
                 handler: aclSetUser),

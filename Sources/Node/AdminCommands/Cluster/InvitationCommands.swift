@@ -8,13 +8,13 @@ import A2RESP
 let invitationCommands: [Command] = [
     Command(
         name: "A2.INVITE", arity: 5, impact: .administers, flags: [.admin, .noScript, .noMulti, .stateful],
-        arguments: "name secret-sha256 seconds payload",
+        secrets: .all(from: 1), arguments: "name secret-sha256 seconds payload",
         summary:
             "Keeps a payload in this node's memory until A2.REDEEM fetches it or it expires. Replaces an earlier invitation of the same name. Used by a2 cluster add. Requires permission for ACL SETUSER.",
         since: "0.9.0", group: "a2", conflict: "affects only this node", handler: invite),
     Command(
         name: "A2.REDEEM", arity: 3, impact: .writes, flags: [.noAuth, .noScript, .noMulti, .stateful],
-        arguments: "secret public-key",
+        secrets: .all(from: 1), arguments: "secret public-key",
         summary:
             "Returns the payload of the invitation with this secret, deletes the invitation, and admits the node with this key. Needs TLS and no password. Used by a2 cluster join.",
         since: "0.9.0", group: "a2", conflict: "works only on the node that has the invitation", handler: redeem),

@@ -26,7 +26,7 @@ let recordCommands: [Command] = [
             Command(
                 name: "SET", arity: -4, impact: .administers,
                 flags: [.admin, .noScript, .noMulti, .stale, .managesUsers, .mayReplicate],
-                arguments: "field value [field value ...]",
+                secrets: .records, arguments: "field value [field value ...]",
                 summary:
                     "Stores fields on all nodes. An empty value deletes a setting. Requires permission for CONFIG SET and ACL SETUSER.",
                 since: "0.10.0", group: "a2", complexity: "O(N) for N stored fields.", handler: setRecords),

@@ -36,7 +36,7 @@ let configurationCommands: [Command] = [
                 handler: configRewrite),
             Command(
                 name: "SET", arity: -4, impact: .administers, flags: flags,
-                arguments: "parameter value [parameter value ...]",
+                secrets: .settings, arguments: "parameter value [parameter value ...]",
                 summary: "Changes settings of this node while it runs. If one value is invalid, none is applied.",
                 since: "2.0.0", group: "server",
                 complexity: "O(N) for N settings.",

@@ -20,6 +20,7 @@ public struct Command: Sendable {
     public init(
         name: StaticString, arity: Int, impact: CommandImpact? = nil, flags: CommandFlags = [],
         reach: CommandReach? = nil, spread: SpreadRule? = nil, claims: ClaimRule? = nil,
+        secrets: SecretArguments? = nil,
         keys: [KeySpec] = [], arguments: StaticString = "",
         summary: StaticString, since: StaticString, group: StaticString, complexity: StaticString = "O(1)",
         conflict: StaticString = "", categories: StaticString = "", tips: StaticString = "",
@@ -27,7 +28,7 @@ public struct Command: Sendable {
     ) {
         spec = CommandSpec(
             name: name, arity: arity, impact: impact, flags: flags, reach: reach, spread: spread, claims: claims,
-            keys: keys,
+            secrets: secrets, keys: keys,
             arguments: arguments,
             summary: summary, since: since,
             group: group, complexity: complexity, conflict: conflict, categories: categories, tips: tips,

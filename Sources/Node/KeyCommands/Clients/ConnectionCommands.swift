@@ -9,7 +9,8 @@ private let handshakeFlags: CommandFlags = [.noScript, .loading, .stale, .fast, 
 
 let connectionCommands: [Command] = [
     Command(
-        name: "AUTH", arity: -2, impact: .reads, flags: handshakeFlags, arguments: "[username] password",
+        name: "AUTH", arity: -2, impact: .reads, flags: handshakeFlags, secrets: .all(from: 1),
+        arguments: "[username] password",
         summary: "Logs this connection in as an ACL user, or as the default user if only a password is given.",
         since: "1.0.0", group: "connection",
         complexity: "O(N) for a user with N passwords.", handler: authenticate),
@@ -17,7 +18,7 @@ let connectionCommands: [Command] = [
         name: "ECHO", arity: 2, flags: [.loading, .stale, .fast, .informative], reach: .anyNode, arguments: "message",
         summary: "Replies with its argument, unchanged.", since: "1.0.0", group: "connection", handler: echo),
     Command(
-        name: "HELLO", arity: -1, impact: .reads, flags: handshakeFlags,
+        name: "HELLO", arity: -1, impact: .reads, flags: handshakeFlags, secrets: .options([("auth", 2)], from: 2),
         arguments: "[protover [AUTH username password] [SETNAME clientname]]",
         summary: "Selects RESP2 or RESP3 and describes the server. Can also log in and name the connection.",
         since: "6.0.0", group: "connection", handler: hello),

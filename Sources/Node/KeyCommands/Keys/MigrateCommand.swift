@@ -10,6 +10,7 @@ import A2RESP
 let migrateCommands: [Command] = [
     Command(
         name: "MIGRATE", arity: -6, flags: [.write, .movableKeys, .noMulti, .noScript], reach: .migrate,
+        secrets: .options([("auth", 1), ("auth2", 2)], from: 7),
         keys: [KeySpec(migratedAt: 3, "RW ACCESS DELETE"), KeySpec(migratedAt: 7, "RW ACCESS DELETE")],
         arguments:
             "host port key destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username password] [KEYS key [key ...]]",

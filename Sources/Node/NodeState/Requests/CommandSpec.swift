@@ -241,6 +241,7 @@ public struct CommandSpec: Sendable {
     public let keys: [KeySpec]
     public let spread: SpreadRule
     public let impact: CommandImpact
+    public let secrets: SecretArguments?
     /// Redis' notation: `key value [NX | XX] [EX seconds | KEEPTTL]`.
     public let arguments: StaticString
     public let summary: StaticString
@@ -265,7 +266,7 @@ public struct CommandSpec: Sendable {
 
     public init(
         name: StaticString, arity: Int, impact: CommandImpact?, flags: CommandFlags, reach: CommandReach? = nil,
-        spread: SpreadRule? = nil, claims: ClaimRule? = nil,
+        spread: SpreadRule? = nil, claims: ClaimRule? = nil, secrets: SecretArguments?,
         keys: [KeySpec], arguments: StaticString,
         summary: StaticString, since: StaticString, group: StaticString, complexity: StaticString,
         conflict: StaticString, categories: StaticString, tips: StaticString,
@@ -279,6 +280,7 @@ public struct CommandSpec: Sendable {
             let impact = impact ?? (isPureContainer ? .writes : CommandImpact(implying: flags, hasKeys: !keys.isEmpty))
         else { preconditionFailure("the row \(name) has to state its impact") }
         self.impact = impact
+        self.secrets = secrets
         let isOfOperators = !flags.isDisjoint(with: [.admin, .monitors]) || group.description == "server"
         self.flags = flags.union(impact.isAudited ? .audited : [])
             .union(flags.contains(.write) || !isOfOperators ? .ofApplications : [])

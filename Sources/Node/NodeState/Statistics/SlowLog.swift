@@ -1,6 +1,5 @@
 /// The data of SLOWLOG, and of each log of COMMANDLOG: the latest commands that exceeded a threshold.
 import A2Base
-import A2Options
 
 public final class SlowLog: Sendable {
     public struct Entry: Sendable {
@@ -79,26 +78,4 @@ public final class SlowLog: Sendable {
     }
 
     public func removeAll() { state.withLock { $0.entries.removeAll() } }
-}
-
-extension CommandSpec {
-    /// Whether an argument may be a password, which logs and monitors must not show.
-    public func hides(_ index: Int, of arguments: Arguments) -> Bool {
-        switch name.description {
-        case "AUTH", "A2.INVITE", "A2.REDEEM": return index > 0
-        case "HELLO":
-            return (1...2).contains { index > $0 && arguments.isWord(index - $0, "auth") }
-        case "SET" where parent?.description == "CONFIG":
-            return index > 2 && RedisDirective.isSecret(arguments[index - 1].string)
-        case "SET" where parent?.description == "A2.RECORDS":
-            guard index > 2 else { return false }
-            let field = arguments[index - 1].string
-            return field.hasPrefix("rotation:") || RedisDirective.isSecret(String(field.dropFirst("config:".count)))
-        case "SETUSER", "GETUSER", "DELUSER": return index > 1
-        case "MIGRATE":
-            return index > 6
-                && (arguments.isWord(index - 1, "auth") || (1...2).contains { arguments.isWord(index - $0, "auth2") })
-        default: return false
-        }
-    }
 }

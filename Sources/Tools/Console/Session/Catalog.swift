@@ -76,13 +76,18 @@ struct Catalog: Sendable {
         return entries[first].map { ($0, 1) }
     }
 
+    /// a2's own row for a call; nil if a2 lacks the command or its subcommand.
+    static func row(of words: [[UInt8]]) -> CommandSpec.Reference? {
+        let row = words.first?.withView { CommandTable.shared.find($0) }
+        guard let row, row.pointee.isContainer, words.count > 1 else { return row }
+        return words[1].withView { row.pointee.subcommand(named: $0) }
+    }
+
     /// Redis has no flag for commands that change the server, so a2's own row decides wherever there is one.
     func impact(of words: [[UInt8]]) -> CommandImpact {
-        var row = words.first?.withView { CommandTable.shared.find($0) }
-        if let container = row, container.pointee.isContainer, words.count > 1 {
-            row = words[1].withView { container.pointee.subcommand(named: $0) }
+        guard let row = Self.row(of: words) else {
+            return find(words.prefix(2).map(\.text))?.entry.flaggedImpact ?? .writes
         }
-        guard let row else { return find(words.prefix(2).map(\.text))?.entry.flaggedImpact ?? .writes }
         return row.pointee.impact.ofCall { word in
             words.dropFirst().contains { $0.withView { $0.equalsIgnoringCase(word) } }
         }

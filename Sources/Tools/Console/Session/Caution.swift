@@ -1,5 +1,7 @@
 /// Calls of KEYS that need a confirmation, and lines that must stay out of the history.
-import A2Options
+import A2Base
+import A2NodeState
+import A2RESPClient
 
 enum Caution {
     private static func upper(_ word: [UInt8]) -> String { String(decoding: word, as: UTF8.self).uppercased() }
@@ -9,36 +11,43 @@ enum Caution {
 
     /// Whether a line carries a secret: it is kept out of the history.
     static func isSecret(_ words: [[UInt8]]) -> Bool {
-        // A node may be given as redis://:password@host.
-        if words.contains(where: { $0.first == UInt8(ascii: "@") && $0.dropFirst().contains(UInt8(ascii: "@")) }) {
-            return true
-        }
-        var words = words[...]
+        if words.contains(where: hasLogin) { return true }
         // @node and a count in front belong to the console.
-        while let first = words.first, first.first == UInt8(ascii: "@") || Int(upper(first)) != nil, words.count > 1 {
-            words = words.dropFirst()
-        }
-        let upperWords = words.prefix(64).map(upper)
-        guard let name = upperWords.first else { return false }
-        let rest = upperWords.dropFirst()
+        let call = Array(words.drop { $0.first == UInt8(ascii: "@") || Int(upper($0)) != nil })
+        guard let name = call.first.map(upper) else { return false }
         switch name {
         // Also matches transposed letters.
         case _ where name.utf8.count == 4 && Set(name) == Set("AUTH"): return true
         case ":WATCH":
             return (1...3).contains {
-                isSecret(Array(words.dropFirst($0).prefix(64).filter { $0.first != UInt8(ascii: ":") }))
+                isSecret(Array(call.dropFirst($0).prefix(64).filter { $0.first != UInt8(ascii: ":") }))
             }
         // A line that was meant for the shell.
         case "REDIS-CLI", "VALKEY-CLI", "A2": return true
-        case "A2.INVITE", "A2.REDEEM": return true
-        case "HELLO": return rest.contains("AUTH")
-        case "ACL": return rest.first == "SETUSER" || rest.first == "GETUSER"
-        case "CONFIG":
-            return rest.first == "SET"
-                && rest.contains { RedisDirective.isSecret($0) || $0.hasSuffix("USER") || $0.contains("PASS") }
-        case "MIGRATE": return rest.contains("AUTH") || rest.contains("AUTH2")
-        case "CONNECT", ":CONNECT", ":NODE": return rest.contains { $0.contains("@") }
-        default: return false
+        case "CONNECT", ":CONNECT", ":NODE": return call.contains { $0.contains(UInt8(ascii: "@")) }
+        case _ where name.hasPrefix(":"): return false
+        default: return hasSecretArgument(call)
         }
+    }
+
+    /// For redis://:password@host, and for a node that is given as @:password@host.
+    private static func hasLogin(_ word: [UInt8]) -> Bool {
+        guard let sign = word.lastIndex(of: UInt8(ascii: "@")), sign > 0 else { return false }
+        return word[0] == UInt8(ascii: "@") || upper(Array(word[..<sign])).contains("://")
+    }
+
+    private static func hasSecretArgument(_ call: [[UInt8]]) -> Bool {
+        guard let row = Catalog.row(of: call) else { return suggestsSecret(call) }
+        guard let secrets = row.pointee.secrets else { return false }
+        return call.indices.contains { secrets.include($0) { call[$0].text } } || suggestsSecret(call)
+    }
+
+    private static let credentialNames = ["AUTH", "PASS", "SECRET", "TOKEN", "USER"]
+
+    /// No row describes a mistyped line, or the commands and settings of another server, such as SENTINEL SET. So the
+    /// name of a credential counts if a value follows it, and so does the ACL rule for a password.
+    private static func suggestsSecret(_ call: [[UInt8]]) -> Bool {
+        call.dropLast().map(upper).contains { word in credentialNames.contains { word.contains($0) } }
+            || call.contains { $0.count > 1 && $0[0] == UInt8(ascii: ">") }
     }
 }
