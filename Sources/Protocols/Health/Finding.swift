@@ -125,6 +125,8 @@ extension String {
     /// The text as one word of a shell command.
     public var shellWord: String {
         let isPlain = !isEmpty && allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_.,:/@=+".contains($0)) }
-        return isPlain ? self : "'" + replacing("'", with: "'\\''") + "'"
+        // By bytes, because a quote and a combining mark after it are one character.
+        let escaped = utf8.flatMap { $0 == UInt8(ascii: "'") ? Array("'\\''".utf8) : [$0] }
+        return isPlain ? self : "'" + String(decoding: escaped, as: UTF8.self) + "'"
     }
 }

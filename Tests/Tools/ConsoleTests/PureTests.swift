@@ -62,6 +62,12 @@ import Testing
         #expect(state.loss() == "the subscriptions are gone")
     }
 
+    @Test("Advice for a shell quotes the name of a key")
+    func shellAdvice() {
+        let command = HistorySurvey.command(for: Array("$(id)'\u{301};id".utf8), database: 0, at: "h:1")
+        #expect(Array(command.utf8) == Array("a2 inspect history --node h:1 '$(id)'\\''\u{301};id'".utf8))
+    }
+
     @Test("Secrets are recognized")
     func caution() {
         for line in [

@@ -87,7 +87,7 @@ let fleetRules: [FindingRule] = [
             return Observation(
                 evidence: "the machine of \(name) still has the \(secrets.map(\.rawValue).joined(separator: ", "))",
                 subject: name,
-                nextStep: "\(rotations); or if you trust it: a2 cluster remove \(name) --keep-secrets")
+                nextStep: "\(rotations); or if you trust it: a2 cluster remove \(name.shellWord) --keep-secrets")
         }
     },
     FindingRule(

@@ -3,6 +3,7 @@
 /// Only the write-ahead log has them, and replaying it would cost a node too much, so `a2 inspect history` reads the
 /// files if a node runs on this machine. Elsewhere the key's metadata shows the writes that its value consists of.
 import A2Base
+import A2Health
 import A2OS
 import A2RESPClient
 
@@ -92,9 +93,7 @@ final class HistorySurvey: Survey {
                 author: reading.label(ofReplica: "\(stamp.replica)"), change: change, value: "")
         }
         let address = reading.nodes.first { $0.isAnswering && $0.relay == nil }?.address ?? "NODE"
-        let command =
-            "a2 inspect history --node \(address)" + (key.database == 0 ? "" : " --db \(key.database)")
-            + " " + ViewText.key(key.name)
+        let command = Self.command(for: key.name, database: key.database, at: address)
         let note =
             reading.nodes.contains { $0.isAnswering && keepsLog($0) }
             ? "For all versions, run: \(command)"
@@ -102,6 +101,12 @@ final class HistorySurvey: Survey {
         return ViewList(
             name: "history", summary: "the latest writes that the nodes know of", columns: Self.columns, rows: rows,
             notes: [note])
+    }
+
+    /// The operator pastes it into a shell, and a client has chosen the name.
+    static func command(for name: [UInt8], database: Int, at address: String) -> String {
+        "a2 inspect history --node \(address.shellWord)" + (database == 0 ? "" : " --db \(database)") + " "
+            + ViewText.plain(String(decoding: name, as: UTF8.self).shellWord)
     }
 }
 
