@@ -21,7 +21,7 @@ extension EndToEnd {
             arguments: [
                 "tokens", "expulsion", "named_connections", "lost_volume", "strong_voters", "pending_after_restart",
                 "leaving", "metrics_port", "plain_ports", "readme", "demo",
-                "demo_killed",
+                "demo_advice", "demo_killed",
             ])
         func steps(name: String) throws { try runSteps(name, of: "toolkit.py") }
     }

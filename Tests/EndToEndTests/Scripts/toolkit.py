@@ -179,6 +179,13 @@ def demo():
     assert output.endswith("\n1") and os.listdir(host.root) == ["bin"] and not host.processes(), output
 
 
+def demo_advice():
+    output = machine("laptop").run("TMPDIR=$PWD a2 demo --no-load -c 'SET k v' -c FLUSHALL -c ':watch 1s 3 PING' -c :status")[1]
+    table, advice = output.split("data-flushed", 1)
+    (address,) = set(re.findall(r"--node\s+(\S+:\d+)", advice))
+    assert address in table.split(), output
+
+
 def demo_spread():
     """Part of .ci/nightly: it starts five nodes, and waits for their partitions to move."""
     output = machine("laptop")("TMPDIR=$PWD a2 demo --spread -c :tour")

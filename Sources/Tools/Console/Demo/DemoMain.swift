@@ -27,6 +27,8 @@ public enum DemoMain {
             Environment.set("A2_CONSOLE_RC", to: "")
             plan.givenNodes = cluster.nodes.map(cluster.endpoint)
             plan.endpoint = plan.givenNodes[0]
+            // The names of the demo's nodes mean nothing to a command outside it.
+            plan.settings.connectionFlags = " --node \(plan.endpoint.description)"
             if plan.way == .lines, plan.isOnTerminal, !plan.settings.isQuiet { Terminal.print(demo.welcome) }
             return try ConsoleMain.run(plan, demo: demo)
         } catch {
