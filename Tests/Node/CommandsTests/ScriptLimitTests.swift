@@ -67,11 +67,19 @@ import Testing
             ("bit.band(2^32 + 3.5, '7') .. bit.bor(1, 2, -8) .. bit.bxor(5, 1)", "4-54"),
             ("('%d%%%5.2f %s %c'):format('12', '1.5', 3, '65')", "12% 1.50 3 A"),
             ("bit.tohex(65535, -2^31) .. bit.tohex(255, 20) .. bit.tohex(-1, -3)", "0000FFFF000000ffFFF"),
+            ("('abc'):sub(2, 2^31) .. ('abc'):sub(2^32 + 2) .. ('abc'):sub(-2^40, -3) .. ('abc'):sub(-2)", "bcabc"),
+            ("table.concat({('abc'):byte(-2, 2^31)}, ' ') .. ('abc'):byte() .. #{('abc'):byte(0)}", "98 99970"),
+            ("('ab'):rep('2') .. ('x'):rep(-2^31 - 1) .. (''):rep(2^31)", "abab"),
             ("type(os.clock()) .. server.call('ping').ok", "numberPONG"),
             ("load(coroutine.wrap(function() coroutine.yield('return ') coroutine.yield('\"x\"') end))()", "x"),
         ])
     func builtIn(expression: String, answer: String) {
         #expect(NodeHarness().text("EVAL", "return " + expression, "0") == answer)
+    }
+
+    @Test("A string that is too long to repeat is an error", arguments: ["2^31", "2^32 + 1", "math.huge"])
+    func hugeRepetition(count: String) {
+        #expect(NodeHarness()("EVAL", "return string.rep('x', \(count))", "0").contains("not enough memory"))
     }
 
     // MARK: libraries

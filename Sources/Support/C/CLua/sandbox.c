@@ -247,6 +247,49 @@ static int to_hexadecimal(lua_State *lua) {
     return 1;
 }
 
+// LuaJIT reads a count or a position beyond 32 bits as a negative one. No string is that long, so the nearest one will do.
+static int64_t check_saturated(lua_State *lua, int index) {
+    lua_Number number = luaL_checknumber(lua, index);
+    return number >= INT32_MAX ? INT32_MAX : number > INT32_MIN ? (int64_t)number : INT32_MIN;
+}
+
+static int repeat_text(lua_State *lua) {
+    luaL_checkstring(lua, 1);
+    lua_pushnumber(lua, (lua_Number)check_saturated(lua, 2));
+    lua_replace(lua, 2);
+    return call_wrapped(lua);
+}
+
+// The number of bytes at the positions from `first` to `last`, of which a negative one counts from the end.
+static size_t select_bytes(const char **text, size_t count, int64_t first, int64_t last) {
+    if (first < 0) first += (int64_t)count + 1;
+    if (last < 0) last += (int64_t)count + 1;
+    if (first < 1) first = 1;
+    if (last > (int64_t)count) last = (int64_t)count;
+    if (first > last) return 0;
+    *text += first - 1;
+    return (size_t)(last - first + 1);
+}
+
+static int substring(lua_State *lua) {
+    size_t count;
+    const char *text = luaL_checklstring(lua, 1, &count);
+    int64_t first = check_saturated(lua, 2);
+    count = select_bytes(&text, count, first, lua_isnoneornil(lua, 3) ? -1 : check_saturated(lua, 3));
+    lua_pushlstring(lua, text, count);
+    return 1;
+}
+
+static int byte_values(lua_State *lua) {
+    size_t count;
+    const char *text = luaL_checklstring(lua, 1, &count);
+    int64_t first = lua_isnoneornil(lua, 2) ? 1 : check_saturated(lua, 2);
+    count = select_bytes(&text, count, first, lua_isnoneornil(lua, 3) ? first : check_saturated(lua, 3));
+    luaL_checkstack(lua, (int)count, "string slice too long");
+    for (size_t index = 0; index < count; index++) lua_pushinteger(lua, (unsigned char)text[index]);
+    return (int)count;
+}
+
 // The only function of `os` that scripts have.
 static int read_clock(lua_State *lua) {
     a2_script_host host = a2_lua_state(lua)->host;
@@ -319,6 +362,9 @@ static void adapt_libraries(lua_State *lua) {
     rename_field(lua, "fmod", "mod");
     lua_getglobal(lua, "string");
     a2_lua_add_patterns(lua);
+    replace_field(lua, "rep", repeat_text);
+    replace_field(lua, "sub", substring);
+    replace_field(lua, "byte", byte_values);
     rename_field(lua, "gmatch", "gfind");
     lua_getglobal(lua, "coroutine");
     replace_field(lua, "wrap", wrap_coroutine);
