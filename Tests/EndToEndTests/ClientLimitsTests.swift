@@ -168,11 +168,12 @@ extension EndToEnd {
             // The peer thread opens its descriptors after the first clients are served, and then reports the cluster.
             try #require(
                 try poll(forSeconds: 40) { try admin.call("INFO", "a2").string?.contains("a2_cluster_id:\r") == false })
-            let pid = server.process.identifier
-            let open = try FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count
-            let limited = try ChildProcess.run(
-                TestEnvironment.program("prlimit"), ["--pid", "\(pid)", "--nofile=\(open + 3)"])
-            #expect(limited.exit == .exited(0), "\(limited.output)")
+            func limitOpenFiles(to count: Int) throws {
+                let limited = try ChildProcess.run(
+                    TestEnvironment.program("prlimit"), ["--pid", "\(server.process.identifier)", "--nofile=\(count):"])
+                #expect(limited.exit == .exited(0), "\(limited.output)")
+            }
+            try limitOpenFiles(to: 3)
             func turns() throws -> Int {
                 let text = try admin.call("INFO", "a2").string ?? ""
                 let line = text.split(whereSeparator: \.isNewline).first { $0.hasPrefix("a2_loop_turns_total:") }
@@ -184,7 +185,9 @@ extension EndToEnd {
             #expect(try admin.call("WAIT", "1", "500") == .integer(0))
             let count = try turns() - before
             #expect(count < 100, "\(count) turns")
-            for client in clients.dropLast() { client.close() }
+            let finding = "it has reached its limit of 3 open files"
+            #expect(try poll(forSeconds: 40) { try admin.texts("A2.HEALTH").joined().contains(finding) })
+            try limitOpenFiles(to: 200)
             #expect(try clients[9].call("PING") == .simple(bytes("PONG")))
         }
 

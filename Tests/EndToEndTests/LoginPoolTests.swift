@@ -5,5 +5,8 @@ extension EndToEnd {
     @Suite struct LoginPool {
         @Test("Clients without a login take nothing that others need", arguments: ["memory", "slots", "deadline"])
         func steps(name: String) throws { try runGRPCSteps(name, of: "logins.py") }
+
+        @Test("A leak of connections leaves the node the descriptors that it needs")
+        func openFiles() throws { try runGRPCSteps("open_files", of: "logins.py") }
     }
 }

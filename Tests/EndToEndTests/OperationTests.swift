@@ -55,13 +55,13 @@ extension EndToEnd {
                 let serve = "serve --ephemeral --threads 2 --port \(port)"
                 return ["-c", "ulimit -n \(limit); \(bounds) '\(a2)' \(serve)"]
             }
-            let refused = try ChildProcess.run("/bin/sh", arguments(36, try ServerProcess.freePort()))
+            let refused = try ChildProcess.run("/bin/sh", arguments(100, try ServerProcess.freePort()))
             #expect(refused.exit == .exited(6) && refused.output.contains("ulimit -n"), "\(refused)")
             let directory = try TemporaryDirectory()
             let port = try ServerProcess.freePort()
-            let server = try ChildProcess("/bin/sh", arguments(100, port), outputPath: directory.file("log"))
+            let server = try ChildProcess("/bin/sh", arguments(164, port), outputPath: directory.file("log"))
             #expect(poll(forSeconds: 40) { server.output.contains("serving") }, "\(server.output)")
-            #expect(server.output.contains("maxclients reduced") && server.output.contains("open-files=100"))
+            #expect(server.output.contains("maxclients reduced") && server.output.contains("open-files=164"))
             let reply = try RESPClient(port: port).call("CONFIG", "GET", "maxclients")
             #expect(reply.elements?.last == .text("64"))
             server.signal(SIGTERM)

@@ -112,6 +112,8 @@ public final class SimDisk: Disk {
         }
     }
 
+    func isDirectory(_ path: String) -> Bool { directories.contains(path) }
+
     public func open(
         _ path: String, for opening: DiskOpening, permissions: UInt32
     ) throws(StorageError) -> DiskFile {

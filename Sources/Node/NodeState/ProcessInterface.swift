@@ -104,6 +104,8 @@ public struct ProcessInterface: Sendable {
     public var reserveForJoin: @Sendable (Int?) -> Void = { _ in }
     /// Nil on a node without a disk, and if the file cannot be created.
     public var makeSpool: @Sendable () -> Spool? = { nil }
+    /// Why the process can open no further file; nil if it can.
+    public var descriptorShortage: @Sendable () -> String? = { nil }
     /// Returns cryptographically random bytes.
     public var secretBytes: @Sendable (Int) -> [UInt8] = { [UInt8](repeating: 0, count: $0) }
     /// For ACL LOAD and ACL SAVE.

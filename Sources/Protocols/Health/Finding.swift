@@ -21,6 +21,7 @@ public struct Finding: Equatable, Sendable {
         public static let memoryFull: Code = "memory-full"
         public static let memoryLow: Code = "memory-low"
         public static let diskFull: Code = "disk-full"
+        public static let openFilesExhausted: Code = "open-files-exhausted"
         public static let diskSlow: Code = "disk-slow"
         public static let snapshotFailed: Code = "snapshot-failed"
         public static let followingRedis: Code = "following-redis"
@@ -43,7 +44,7 @@ public struct Finding: Equatable, Sendable {
         ]
 
         public var stopsWrites: Bool {
-            [.writesRefused, .memoryFull, .diskFull, .followingRedis].contains(self)
+            [.writesRefused, .memoryFull, .diskFull, .openFilesExhausted, .followingRedis].contains(self)
         }
     }
 

@@ -26,7 +26,16 @@ public enum MachineFacts {
         return used * 100 / max(used + Int(facts.f_bavail), 1)
     }
 
-    public static var descriptorLimit: Int { limit(RLIMIT_NOFILE) }
+    public static var descriptorLimit: Int { simulated != nil ? .max : limit(RLIMIT_NOFILE) }
+
+    /// Why the process can open no further file; nil if it can.
+    public static var descriptorShortage: String? {
+        do throws(SystemError) { _ = try WakeUp() } catch {
+            if error.errno == ENFILE { return "its machine has reached the limit of open files, fs.file-max" }
+            if error.errno == EMFILE { return "it has reached its limit of \(descriptorLimit) open files" }
+        }
+        return nil
+    }
 
     /// `.max` without a limit.
     public static var fileSizeLimit: Int { limit(RLIMIT_FSIZE) }

@@ -1,13 +1,13 @@
-/// A directory in which others may write, held by its descriptor.
+/// A directory held by its descriptor, because others may write in it, or to sync it at the limit of open files.
 ///
 /// Each call takes one name without a slash, and follows no symbolic link. A check of a path would not be enough, because
 /// a link can take the place of a folder between the check and the use. A simulated disk has no links, and gets paths.
 import A2Base
 import Glibc
 
-public final class OpenDirectory {
+public final class OpenDirectory: Sendable {
     public let path: String
-    /// Negative in a simulation.
+    /// In a simulation, negative for a `folder`.
     private let descriptor: Int32
 
     private static let directoryFlags = O_RDONLY | O_DIRECTORY | O_CLOEXEC
@@ -15,9 +15,7 @@ public final class OpenDirectory {
     /// `path` itself is trusted, and may lead through links.
     public convenience init(_ path: String) throws(SystemError) {
         let opened = simulated?.open(path, for: .reading) ?? Self.retrying { open(path, Self.directoryFlags) }
-        try check(opened, "open \(path)")
-        _ = simulated?.close(opened)
-        self.init(path, descriptor: simulated == nil ? opened : -1)
+        self.init(path, descriptor: try check(opened, "open \(path)"))
     }
 
     private init(_ path: String, descriptor: Int32) {
@@ -25,7 +23,7 @@ public final class OpenDirectory {
         self.descriptor = descriptor
     }
 
-    deinit { if descriptor >= 0 { close(descriptor) } }
+    deinit { if descriptor >= 0 { RawFile.close(descriptor) } }
 
     /// A negative result is a negated errno.
     private static func retrying(_ call: () -> Int32) -> Int32 {
@@ -95,7 +93,8 @@ public final class OpenDirectory {
     }
 
     public func sync() throws(SystemError) {
-        try check(simulated?.syncDirectory(path) ?? Self.retrying { fsync(descriptor) }, "sync the directory \(path)")
+        let result = descriptor < 0 ? RawFile.syncDirectory(path) : simulated?.sync(descriptor)
+        try check(result ?? Self.retrying { fsync(descriptor) }, "sync the directory \(path)")
     }
 
     // MARK: Files

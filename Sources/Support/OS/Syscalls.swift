@@ -29,6 +29,17 @@ extension SystemError: CustomStringConvertible {
     }
 }
 
+extension SystemError {
+    /// The process or the machine has reached its limit of open files. The call has changed nothing.
+    public var lacksDescriptor: Bool { errno == EMFILE || errno == ENFILE }
+
+    /// Pauses before a call that lacked a descriptor is repeated. It throws any other error.
+    public func awaitDescriptor() throws(SystemError) {
+        guard lacksDescriptor else { throw self }
+        MachineFacts.pause(milliseconds: 50)
+    }
+}
+
 /// The errors that are caused by a path, not by a failing system.
 public enum PathProblem: Sendable {
     case missing, exists, notDirectory, isDirectory, accessDenied, notPermitted, readOnly, nameTooLong, linkLoop

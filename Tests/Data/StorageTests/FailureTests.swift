@@ -41,7 +41,7 @@ struct FailureTests {
         }
         let left = writer.segmentBytesLeft
         #expect(left > 3900, "no whole segment is left when the disk is full")
-        guard case .full(let error) = try writer.prepareNext() else {
+        guard case .delayed(let error) = try writer.prepareNext() else {
             Issue.record("ready without room")
             return
         }

@@ -129,7 +129,7 @@ struct StoredLife {
             try identity.write(larger)
         default:
             let next = try writer.prepareNext()
-            if case .full(let error) = next, !error.isFull { throw Broken("full for another reason: \(error)") }
+            if case .delayed(let error) = next, !error.isFull { throw Broken("full for another reason: \(error)") }
         }
     }
 

@@ -20,9 +20,9 @@ def command(line):
     return message(b"".join(bytes([10, len(word)]) + word for word in line.encode().split()))
 
 
-def serve(flags=""):
+def serve(flags="", **options):
     port = free_port()
-    node = Node(f"--grpc 127.0.0.1:{port} --grpc-tls no {flags}")
+    node = Node(f"--grpc 127.0.0.1:{port} --grpc-tls no {flags}", **options)
     node.grpc_port = port
     return node
 

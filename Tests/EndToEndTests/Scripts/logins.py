@@ -7,10 +7,10 @@ UNFINISHED_REQUEST = b"*10\r\n" + (b"$16000\r\n" + b"x" * 16000 + b"\r\n") * 9
 CLIENT_PORTS = "plain", "tls", "unix", "sentinel", "http", "grpc"
 
 
-def serve(flags=""):
+def serve(flags="", **options):
     ports = {"http": free_port(), "sentinel": free_port()}
     node = frames.serve(f"""--requirepass pass --login-timeout 3600 --unixsocket socket --http-tls no --http 127.0.0.1:{ports["http"]}
-        --sentinel-port {ports["sentinel"]} --sentinel-password pass --peer-secret-file {write("secret", os.urandom(32).hex())} {flags}""")
+        --sentinel-port {ports["sentinel"]} --sentinel-password pass --peer-secret-file {write("secret", os.urandom(32).hex())} {flags}""", **options)
     node.ports = dict(ports, plain=node.port, tls=node.tls_port, handshake=node.tls_port, peer=node.peer_port)
     assert node.call("AUTH pass") == b"OK"
     return node
@@ -94,6 +94,27 @@ def deadline():
         await_close(wire)
     assert public("PING") == b"PONG"
     log_in()
+
+
+def open_files():
+    """A leak on every port, beside more keyspaces than the share of the node holds."""
+    bounds = "setpriv --bounding-set=-sys_resource" if os.geteuid() == 0 else ""
+    limited = ["sh", "-c", f'ulimit -n 400; exec {bounds} "$0" "$@"', BINARY]
+    node = serve("--log-segment-bytes 1mb", command=limited)
+    for number in range(30):
+        assert node.call(f"A2.KEYSPACE CREATE s{number} PREFIX s{number}:") == node.call(f"SET s{number}:key 1") == b"OK"
+    leaked = [connect(node, kind) for kind in ("sentinel", "http", "peer") for _ in range(60)]
+    for _ in range(400):
+        leaked.append(Client(node.port))
+        if leaked[-1]("AUTH pass") != b"OK":
+            break
+    else:
+        raise AssertionError("no client was refused")
+    assert len(os.listdir(f"/proc/{node.process.pid}/fd")) < 380
+    for number in range(80):
+        assert node.call(f"SET key{number}", b"x" * 50000) == node.call(f"SET s0:{number}", b"x" * 5000) == b"OK"
+    assert node.call("SAVE") == b"OK"
+    assert "connections-refused" in repr(node.call("A2.HEALTH"))
 
 
 run(globals())

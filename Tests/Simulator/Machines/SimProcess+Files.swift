@@ -43,6 +43,7 @@ extension SimProcess {
     }
 
     public func open(_ path: String, for opening: RawFile.Opening) -> Int32 {
+        if machine.lacksDescriptors { return -EMFILE }
         let mode: DiskOpening =
             switch opening {
             case .reading: .reading
@@ -87,6 +88,7 @@ extension SimProcess {
     }
 
     public func sync(_ descriptor: Int32) -> Int32 {
+        if let path = files[descriptor]?.path, disk(of: path).isDirectory(plain(path)) { return sync(directory: path) }
         awaitSync(of: files[descriptor]?.path ?? "")
         return status { try disk(of: descriptor).sync(file(descriptor), path: "") }
     }
@@ -122,12 +124,18 @@ extension SimProcess {
         status { try reach(path).makeDirectory(plain(path), permissions: 0) }
     }
 
-    public func syncDirectory(_ path: String) -> Int32 {
+    public func syncDirectory(_ path: String) -> Int32 { machine.lacksDescriptors ? -EMFILE : sync(directory: path) }
+
+    private func sync(directory path: String) -> Int32 {
         awaitSync(of: path)
         return status { try reach(path).syncDirectory(plain(path)) }
     }
 
     public func list(_ path: String, error: inout Int32) -> [String]? {
+        if machine.lacksDescriptors {
+            error = -EMFILE
+            return nil
+        }
         var names: [String]?
         error = status { names = try reach(path).list(plain(path)).sorted() }
         return names

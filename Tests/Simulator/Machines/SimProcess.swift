@@ -19,6 +19,8 @@ public final class SimMachine {
     public var slowSync: (path: String, microseconds: Int)?
     /// No sync returns for a path with this prefix.
     public var stalledPath: String?
+    /// The running process has reached its limit of open files.
+    public var lacksDescriptors = false
     public var wallOffsetMilliseconds: Int64 = 0
     let network: SimNetwork
     let uptimeAtStartNanoseconds: Int64
@@ -74,6 +76,7 @@ public final class SimProcess: SystemCalls {
         environment = machine.environment
         scheduler = machine.network.scheduler
         signalEvent = SimEvent(scheduler)
+        machine.lacksDescriptors = false
         hooks.hasSmallLimits = machine.hasSmallLimits
         machine.network.machinesWithoutPower.remove(machine.number)
         _ = startThread(name: "main", stackBytes: 8 << 20) { [self] in exit(main()) }
@@ -193,7 +196,7 @@ public final class SimProcess: SystemCalls {
         return 0
     }
 
-    public func makePoller() -> Int32 { add(SimPoller(scheduler)) }
+    public func makePoller() -> Int32 { machine.lacksDescriptors ? -EMFILE : add(SimPoller(scheduler)) }
 
     public func watch(_ descriptor: Int32, in poller: Int32, for interest: PollEvent?) -> Int32 {
         guard let poller = pollables[poller] as? SimPoller, let target = pollables[descriptor] else { return -EBADF }
@@ -228,7 +231,7 @@ public final class SimProcess: SystemCalls {
         } while !isReady() && scheduler.nowNanoseconds < deadline
     }
 
-    public func makeEvent() -> Int32 { add(SimEvent(scheduler)) }
+    public func makeEvent() -> Int32 { machine.lacksDescriptors ? -EMFILE : add(SimEvent(scheduler)) }
 
     public func setEvent(_ descriptor: Int32, isSignalled: Bool) -> Int32 {
         (pollables[descriptor] as? SimEvent)?.isSignalled = isSignalled
@@ -253,10 +256,12 @@ public final class SimProcess: SystemCalls {
 
     public func accept(_ listener: Int32) -> Int32 {
         guard let listener = pollables[listener] as? SimListener else { return -EBADF }
+        if machine.lacksDescriptors { return -EMFILE }
         return listener.unaccepted.isEmpty ? -EAGAIN : add(listener.unaccepted.removeFirst())
     }
 
     public func beginConnecting(to address: String) -> Int32 {
+        if machine.lacksDescriptors { return -EMFILE }
         let numbers = address.split { !$0.isNumber }.compactMap { Int($0) }
         guard numbers.count == 5, numbers.starts(with: [127, 0, 1]) else { return -ENETUNREACH }
         let remote = SimAddress(machine: numbers[3], port: numbers[4])

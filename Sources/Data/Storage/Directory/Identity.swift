@@ -64,7 +64,8 @@ public struct Identity: Equatable, Sendable {
 }
 
 public struct IdentityFile: ~Copyable {
-    private let disk: any Disk
+    /// The owner may replace it by another view of the same files.
+    public var disk: any Disk
     private let path: String
     private let directory: String
     private var file: DiskFile

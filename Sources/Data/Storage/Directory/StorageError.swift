@@ -58,6 +58,12 @@ public struct StorageError: Error, Equatable, Sendable {
     /// The disk or the quota is exhausted, which may be temporary.
     public var isFull: Bool { errno == Self.noSpace || errno == Self.quotaExceeded }
 
+    /// The limit of open files is reached, so a file was not opened. That says nothing about the disk.
+    public var lacksDescriptor: Bool { errno.map { SystemError(operation: "", errno: $0).lacksDescriptor } ?? false }
+
+    /// Whether the log can repeat the call once there is space or a descriptor.
+    public var isShortage: Bool { isFull || lacksDescriptor }
+
     /// Whether what is on disk is at fault, rather than the system or the caller.
     public var isCorruption: Bool { kind == .damaged || kind == .missing || kind == .foreign }
 

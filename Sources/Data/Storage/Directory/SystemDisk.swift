@@ -7,22 +7,53 @@ public struct SystemDisk: Disk, Sendable {
     /// A2.DEBUG HANG: no sync of this process ends before this monotonic time.
     public static let hangEndMilliseconds = Atomic<Int64>(0)
 
+    /// What happens at the limit of open files.
+    private enum DescriptorPolicy {
+        case fails
+        case awaits
+        /// As `fails`, but this directory can still be synced.
+        case keeps(OpenDirectory)
+    }
+
+    private var descriptors = DescriptorPolicy.fails
+
     public init() {}
+
+    /// For the main log, which must be able to begin a segment that it has allocated.
+    public init(keepingOpen directory: String) throws(StorageError) {
+        do { descriptors = .keeps(try OpenDirectory(directory)) } catch {
+            throw StorageError.system("open", directory, errno: error.errno)
+        }
+    }
+
+    /// Its calls wait for a descriptor instead of failing. For the files of a node whose errors are final.
+    public static var awaitingDescriptors: SystemDisk {
+        var disk = SystemDisk()
+        disk.descriptors = .awaits
+        return disk
+    }
 
     public func makeDirectory(_ path: String, permissions: UInt32) throws(StorageError) {
         try check(RawFile.makeDirectory(path, permissions: permissions), "make the directory", path)
     }
 
     public func list(_ path: String) throws(StorageError) -> [String] {
-        var error: Int32 = 0
-        guard let names = RawFile.list(path, error: &error) else {
-            throw StorageError.system("list", path, errno: -error)
+        var names: [String]?
+        let result = withDescriptor {
+            var error: Int32 = 0
+            names = RawFile.list(path, error: &error)
+            return error
         }
+        guard let names else { throw StorageError.system("list", path, errno: -result) }
         return names
     }
 
     public func syncDirectory(_ path: String) throws(StorageError) {
-        try check(RawFile.syncDirectory(path), "sync the directory", path)
+        if case .keeps(let directory) = descriptors, directory.path == path {
+            do { try directory.sync() } catch { try check(-error.errno, "sync the directory", path) }
+        } else {
+            try check(withDescriptor { RawFile.syncDirectory(path) }, "sync the directory", path)
+        }
     }
 
     public func open(_ path: String, for opening: DiskOpening, permissions: UInt32) throws(StorageError) -> DiskFile {
@@ -35,7 +66,8 @@ public struct SystemDisk: Disk, Sendable {
         case .writingOrCreating: raw = .writingOrCreating
         }
         let operation = opening == .reading ? "open" : opening == .writing ? "open for writing" : "create"
-        return DiskFile(number: try check(RawFile.open(path, for: raw, permissions: permissions), operation, path))
+        let result = withDescriptor { RawFile.open(path, for: raw, permissions: permissions) }
+        return DiskFile(number: try check(result, operation, path))
     }
 
     public func close(_ file: DiskFile) {
@@ -110,6 +142,15 @@ public struct SystemDisk: Disk, Sendable {
             throw StorageError.system("map", path, errno: -error)
         }
         return FileContents(mapped: base, count: length)
+    }
+
+    /// Makes a call that needs a descriptor, and returns its result.
+    private func withDescriptor(_ call: () -> Int32) -> Int32 {
+        while true {
+            let result = call()
+            guard result < 0, case .awaits = descriptors else { return result }
+            do { try SystemError(operation: "open", errno: -result).awaitDescriptor() } catch { return result }
+        }
     }
 
     @discardableResult

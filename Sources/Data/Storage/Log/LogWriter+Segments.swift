@@ -2,7 +2,7 @@
 import A2Base
 
 extension LogWriter {
-    /// Allocates the next segment unless that is done. Blocks for milliseconds. A failure other than a full disk is
+    /// Allocates the next segment unless that is done. Blocks for milliseconds. A failure other than a shortage is
     /// final.
     public mutating func prepareNext() throws(StorageError) -> NextSegment {
         try prepareNext(length: segmentBytes)
@@ -27,24 +27,26 @@ extension LogWriter {
             spare?.length = length
             return .ready
         } catch {
-            guard error.isFull else { throw stop(error) }
+            guard error.isShortage else { throw stop(error) }
             probe("the next segment finds no space")
             // Release the partial allocation: others may need the space in order to free more.
             if let spare {
                 // A segment that could not grow for a large batch keeps what it had.
-                if !isNew, (try? disk.truncate(spare.file, to: spare.length, path: path)) != nil { return .full(error) }
+                if !isNew, (try? disk.truncate(spare.file, to: spare.length, path: path)) != nil {
+                    return .delayed(error)
+                }
                 disk.close(spare.file)
             }
             spare = nil
             try? disk.remove(path)
-            return .full(error)
+            return .delayed(error)
         }
     }
 
     /// Begins the next segment.
     public mutating func moveOn(forBatchBytes bytes: Int) throws(StorageError) {
         let length = max(segmentBytes, LogSegmentHeader.byteCount + bytes)
-        if case .full(let error) = try prepareNext(length: length) { throw error }
+        if case .delayed(let error) = try prepareNext(length: length) { throw error }
         try sync()
         if let current {
             do throws(StorageError) {

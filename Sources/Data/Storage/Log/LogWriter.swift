@@ -5,13 +5,14 @@
 /// last segment can therefore hold unsynced data.
 ///
 /// A failed write or sync is final. The writer then rejects everything, and its owner ends the process: the page cache
-/// may differ from the disk, and the process cannot find out.
+/// may differ from the disk, and the process cannot find out. A file that cannot be opened, for lack of a descriptor, is
+/// no such failure: it delays the next segment, as a full disk does.
 import A2Base
 
 public enum NextSegment: Equatable, Sendable {
     case ready
-    /// The disk is full; try again later.
-    case full(StorageError)
+    /// There is no space or no descriptor; try again later.
+    case delayed(StorageError)
 }
 
 public struct LogWriter: ~Copyable {
@@ -42,7 +43,8 @@ public struct LogWriter: ~Copyable {
         var length: Int
     }
 
-    let disk: any Disk
+    /// The owner may replace it by another view of the same files.
+    public var disk: any Disk
     let directory: String
     var segmentBytes: Int
     /// For an owner that syncs after every batch. The first write to allocated space makes a sync update the file
@@ -109,8 +111,8 @@ public struct LogWriter: ~Copyable {
 
     // MARK: Writing
 
-    /// Appends one batch, the concatenation of `pieces`. If it needs the next segment and the disk is full, throws an
-    /// error that `isFull`, and changes nothing.
+    /// Appends one batch, the concatenation of `pieces`. If it needs the next segment and that is delayed, throws an
+    /// error that `isShortage`, and changes nothing.
     public mutating func append(
         _ pieces: UnsafeBufferPointer<ByteView>, entryCount: Int, unixMilliseconds: Int64
     ) throws(StorageError) {

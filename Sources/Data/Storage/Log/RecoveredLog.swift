@@ -87,7 +87,7 @@ extension LogWriter {
         try disk.syncDirectory(path)
         // The first segment ever, or the first after a repair.
         if log.isEmpty || log.next != log.end {
-            if case .full(let error) = try writer.prepareNext() { throw error }
+            if case .delayed(let error) = try writer.prepareNext() { throw error }
             try writer.begin(previousEnd: log.isEmpty ? log.next : log.end)
         }
         try writer.syncMark?.advance(to: writer.durablePosition)

@@ -258,7 +258,9 @@ extension HealthFacts {
         // A node that rejects writes does not advance its fence, from which lag is measured.
         let codes: [Finding.Code] = peer.isInTouch ? [.writesRefused, .notReady, "script-slow"] : []
         for case let end? in [node.health.latest?.health, peerReports[peer.replica]?.health] {
-            guard let code = ([.diskFull, .diskSlow] + codes).first(where: end.has) else { continue }
+            guard let code = ([.diskFull, .openFilesExhausted, .diskSlow] + codes).first(where: end.has) else {
+                continue
+            }
             return "this follows from \(code) on \(end.name)"
         }
         return hadFullDisk(peer) ? "\(peer.name) last reported disk-full, which ends its links: free its disk" : nil

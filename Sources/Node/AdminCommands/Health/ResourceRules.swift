@@ -119,9 +119,22 @@ let resourceRules: [FindingRule] = [
         meaning: "The node cannot write to its disk. It rejects writes, and replication to it pauses.",
         nextStep: diskAdvice
     ) { facts in
-        var effects = facts.node.diskGate == nil ? [] : ["rejects writes and pauses replication"]
+        var effects = facts.disk.diskIsFull ? ["rejects writes and pauses replication"] : []
         if facts.keyspaces.contains(where: \.isDiskFull) { effects.append("cannot vote in strong keyspaces") }
         return .when(!effects.isEmpty, "its disk is full, so it " + effects.joined(separator: ", and "))
+    },
+    FindingRule(
+        code: .openFilesExhausted, severity: .critical,
+        meaning:
+            "The node can open no file and accept no connection. Its strong keyspaces wait when they need a file, and it "
+            + "rejects writes when its log does.",
+        nextStep: "raise the limit of the running process with prlimit --nofile, and for its next start with "
+            + "LimitNOFILE or ulimit -n"
+    ) { facts in
+        let shortage = facts.node.process.descriptorShortage()
+        guard facts.disk.shortage == .descriptors else { return .when(shortage != nil, shortage ?? "") }
+        let cause = shortage ?? "it has reached its limit of open files"
+        return [Observation(evidence: cause + ", so it rejects writes and pauses replication")]
     },
     FindingRule(
         code: "disk-low", severity: .warning,

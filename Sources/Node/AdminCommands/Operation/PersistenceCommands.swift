@@ -120,7 +120,7 @@ extension InfoReport {
             ("aof_current_rewrite_time_sec", "\(current)"),
             ("aof_last_bgrewrite_status", report.lastSaveFailed ? "err" : "ok"), ("aof_rewrites", "\(report.saves)"),
             ("aof_rewrites_consecutive_failures", report.lastSaveFailed ? "1" : "0"),
-            ("aof_last_write_status", report.diskIsFull ? "err" : "ok"), ("aof_last_cow_size", "0"),
+            ("aof_last_write_status", report.shortage == nil ? "ok" : "err"), ("aof_last_cow_size", "0"),
             ("module_fork_in_progress", "0"), ("module_fork_last_cow_size", "0"),
             ("a2_undo_reach_seconds", "\(report.undoReachUnixMilliseconds.map { max(now - $0, 0) / 1000 } ?? -1)"),
         ]

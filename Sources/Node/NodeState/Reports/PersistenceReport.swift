@@ -1,6 +1,10 @@
 /// The latest status of the write-ahead log and the snapshots, for INFO and LASTSAVE.
 
 public struct PersistenceReport: Sendable {
+    public enum Shortage: Sendable {
+        case space, descriptors
+    }
+
     /// Whether there is a log at all.
     public var isDurable = false
     public var fsync = "no"
@@ -14,7 +18,9 @@ public struct PersistenceReport: Sendable {
     public var lastSyncMicroseconds: Int64 = 0
     public var slowestSyncMicroseconds: Int64 = 0
     public var syncDurations = DurationHistogram()
-    public var diskIsFull = false
+    /// What the log lacks for its next segment.
+    public var shortage: Shortage?
+    public var diskIsFull: Bool { shortage == .space }
     /// See `SnapshotSchedule.Decision.isDiskPressed`.
     public var diskIsPressed = false
     /// Writes have recently waited seconds for the disk.

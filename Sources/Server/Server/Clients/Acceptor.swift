@@ -71,6 +71,7 @@ struct Acceptor {
         guard token - Self.firstToken < listeners.count else { return }
         let listener = listeners[Int(token - Self.firstToken)]
         let counters = shared.counters[loopIndex]
+        let descriptorEnd = shared.descriptors.clientDescriptorEnd
         for _ in 0..<Self.acceptsPerTurnMax {
             let descriptor = Socket.accept(listener)
             if descriptor < 0 {
@@ -85,7 +86,7 @@ struct Acceptor {
             LoopCounters.bump(counters.connectionsReceived, 1)
             // The loop's copy may be older than a CONFIG SET that was answered before this client connected.
             let limits = shared.limits
-            if let refusal = refusal(descriptor, limits) {
+            if let refusal = refusal(descriptor, limits, descriptorEnd: descriptorEnd) {
                 // A client that has already disconnected has no address, and would look like a remote one.
                 if !Socket.peerAddress(descriptor).isEmpty {
                     LoopCounters.bump(counters.connectionsRejected, 1)
@@ -101,7 +102,8 @@ struct Acceptor {
                 Socket.close(descriptor)
                 continue
             }
-            let isBeyondLimit = shared.clientCount.add(1, ordering: .relaxed).newValue > limits.clientsMax
+            let clientCount = shared.clientCount.add(1, ordering: .relaxed).newValue
+            let isBeyondLimit = clientCount > limits.clientsMax || descriptor >= descriptorEnd
             let isInReserve = isBeyondLimit && hasReserve(descriptor, limits)
             if isInReserve { shared.reservedCount.add(1, ordering: .relaxed) }
             let client = shared.nextClient.add(1, ordering: .relaxed).oldValue
@@ -115,25 +117,28 @@ struct Acceptor {
         }
     }
 
-    private func refusal(_ descriptor: Int32, _ limits: ConnectionLimits) -> (
+    private func refusal(_ descriptor: Int32, _ limits: ConnectionLimits, descriptorEnd: Int) -> (
         reply: StaticString, reason: StaticString
     )? {
         if limits.httpPort != 0, Socket.localPort(descriptor) == limits.httpPort {
-            let countMax = limits.clientsMax + ReservedPlace.countMax + Self.probesMax
-            let hasRoom = shared.clientCount.load(ordering: .relaxed) < countMax
+            let extraCount = ReservedPlace.countMax + Self.probesMax
+            let hasRoom =
+                shared.clientCount.load(ordering: .relaxed) < limits.clientsMax + extraCount
+                && Int(descriptor) - extraCount < descriptorEnd
             if hasRoom, !shared.isDraining.load(ordering: .relaxed) { return nil }
             return (
                 "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n",
-                "maxclients is reached, or the server is shutting down"
+                "maxclients or the limit of open files is reached, or the server is shutting down"
             )
         }
         if shared.isDraining.load(ordering: .relaxed) {
             return ("-ERR Server is shutting down\r\n", "the server is shutting down")
         }
-        if shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax,
+        let isFull = shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax
+        if isFull || descriptor >= descriptorEnd,
             shared.reservedCount.load(ordering: .relaxed) >= ReservedPlace.countMax || !hasReserve(descriptor, limits)
         {
-            return ("-ERR max number of clients reached\r\n", ReservedPlace.reason)
+            return ("-ERR max number of clients reached\r\n", ReservedPlace.reason(isFull: isFull))
         }
         if limits.isProtected, shared.node.users.standard.admitsAll, !Socket.peerIsLoopback(descriptor) {
             return (protectedText, "protected mode is on and no password is set: set password-file")

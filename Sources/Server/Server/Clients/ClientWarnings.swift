@@ -32,7 +32,7 @@ struct ClientWarnings {
             [
                 "reason": "\(reason)", "address": .text(address), "maxclients": .number(clientsMax),
                 "refused-before": .number(suppressed),
-                "hint": "raise maxclients, or set password-file if the reason is protected mode",
+                "hint": "raise the limit that the reason names, or set password-file if the reason is protected mode",
             ])
     }
 

@@ -18,7 +18,7 @@ final class KeyMigrator: Sendable {
     private let idle = Guarded<[Idle]>([])
     private let running = Atomic<Int>(0)
 
-    /// Both limits fit into the descriptors that `DescriptorBudget` keeps spare.
+    /// These connections count toward the node's share of the `DescriptorBudget`.
     private static let runningMax = 64
     private static let idleMax = 16
     private static let idleMillisecondsMax: Int64 = 10_000

@@ -56,6 +56,7 @@ final class IdentityKeeper: @unchecked Sendable {
 
     init(_ file: consuming IdentityFile) {
         self.file = file
+        self.file.disk = SystemDisk.awaitingDescriptors
         // Unreadable contents are rejected elsewhere, before anything is written.
         kept = KeptReplication(self.file.identity.members) ?? KeptReplication()
         kept.hasBookedMeters = false

@@ -60,7 +60,7 @@ extension LogPump {
         guard !writer.isNextReady, now >= nextRoomMilliseconds else { return }
         nextRoomMilliseconds = now + 500
         switch try writer.prepareNext() {
-        case .full(let error): noteFull(error, now)
+        case .delayed(let error): noteShortage(error, now)
         case .ready:
             publishReserve()
             noteRoom()
@@ -68,23 +68,28 @@ extension LogPump {
     }
 
     private func noteRoom() {
-        guard counts.diskIsFull else { return }
+        guard let ended = shortage.take() else { return }
         probe("writes resume after a full disk")
-        counts.diskIsFull = false
         shared.node[gate: .disk] = nil
-        shared.logger.notice("disk space is available again: writes are accepted")
+        shared.logger.notice(
+            ended == .space
+                ? "disk space is available again: writes are accepted"
+                : "files can be opened again: writes are accepted")
+        publish(SystemClock.monotonicMilliseconds)
     }
 
-    func noteFull(_ error: StorageError, _ now: Int64) {
+    func noteShortage(_ error: StorageError, _ now: Int64) {
         nextRoomMilliseconds = now + 500
-        guard !counts.diskIsFull else { return }
-        counts.diskIsFull = true
+        let found: PersistenceReport.Shortage = error.isFull ? .space : .descriptors
+        guard exchange(&shortage, with: found) != found else { return }
+        publish(now)
         let reason = error.errno.map { SystemError(operation: "", errno: $0).reason } ?? "No space left on device"
         shared.node[gate: .disk] = WriteGate("MISCONF Errors writing to the write-ahead log: \(reason)")
         shared.logger.error(
-            "the disk is full: writes other than DEL and FLUSHALL are refused and replication to this node is paused; delete keys or free space in the data directory's file system, and both resume",
+            found == .space
+                ? "the disk is full: writes other than DEL and FLUSHALL are refused and replication to this node is paused; delete keys or free space in the data directory's file system, and both resume"
+                : "the limit of open files is reached: writes are refused and replication to this node is paused; raise the limit with prlimit, and both resume",
             ["reason": .text("\(error)")])
-        publish(now)
     }
 
     /// Resumes the writes that were held because the log was behind.
@@ -104,6 +109,7 @@ extension LogPump {
         nextReportMilliseconds = now + 100
         counts.fsync = FsyncPolicy(shared.node.settings).rawValue
         let counts = counts
+        let shortage = shortage
         let start = writer.firstPosition
         let end = writer.endPosition
         let durable = writer.durablePosition
@@ -119,7 +125,7 @@ extension LogPump {
             $0.syncDurations = counts.syncDurations
             $0.lastSyncMicroseconds = counts.lastSyncMicroseconds
             $0.slowestSyncMicroseconds = counts.slowestSyncMicroseconds
-            $0.diskIsFull = counts.diskIsFull
+            $0.shortage = shortage
         }
     }
 }

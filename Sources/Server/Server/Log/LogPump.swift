@@ -7,7 +7,7 @@
 /// A failed write or sync ends the process: the page cache may differ from the disk, and the process cannot find out. A
 /// full disk does not. It is detected while a whole segment is still free, and until there is room again client writes
 /// are rejected and peers' frames wait. Writes that are under way may exceed that segment, so a reply waits until the
-/// log has space for its write.
+/// log has space for its write. The same holds if there is no descriptor for the next segment.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -53,6 +53,8 @@ final class LogPump: @unchecked Sendable {
     /// The stop has been marked as clean, so nothing more may be written.
     private var isFinished = false
     var counts = PersistenceReport()
+    /// Why the log has no next segment; nil while it has one.
+    var shortage: PersistenceReport.Shortage?
 
     private static var batchBytesMax: Int { workLimit(1 << 20, small: 4 << 10) }
     /// The retry interval for a batch that found the disk full.
@@ -102,7 +104,7 @@ final class LogPump: @unchecked Sendable {
         if now >= nextReportMilliseconds { publish(now) }
         return Rest(
             position: position, hasBatch: !batch.isEmpty, hasOpenGroup: openGroups > 0,
-            hasUnsynced: writer.durablePosition < writer.endPosition, isDiskFull: counts.diskIsFull,
+            hasUnsynced: writer.durablePosition < writer.endPosition, isDiskFull: shortage != nil,
             lastWriteMilliseconds: lastWriteMilliseconds,
             nextSyncMilliseconds: lastSyncMilliseconds + syncPauseMilliseconds)
     }
@@ -138,7 +140,7 @@ final class LogPump: @unchecked Sendable {
         try writeAll(now)
         try syncIfDue(atOnce: atOnce)
         // On a full disk, the entries that are left have not been acknowledged.
-        if (batch.isEmpty ? position : writtenPosition) >= end || counts.diskIsFull {
+        if (batch.isEmpty ? position : writtenPosition) >= end || shortage != nil {
             unwrittenSinceMilliseconds = wereWritesHeld ? SystemClock.monotonicMilliseconds : now
         }
         if writer.durablePosition >= writer.endPosition {
@@ -296,9 +298,9 @@ final class LogPump: @unchecked Sendable {
                 batch.view, followedBy: batchTail?.view ?? .empty, entryCount: batchEntries,
                 unixMilliseconds: SystemClock.wallMilliseconds)
         } catch {
-            guard error.isFull else { throw error }
+            guard error.isShortage else { throw error }
             probe("a batch waits for disk space")
-            noteFull(error, now)
+            noteShortage(error, now)
             // Otherwise a writer that waits for room in the backlog would cause constant retries.
             nextFlushMilliseconds = now + Self.roomlessMilliseconds
             return false

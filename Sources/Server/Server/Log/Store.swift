@@ -268,6 +268,8 @@ final class Store: Sendable {
             writing.writer = try LogWriter.open(
                 continuing: log, in: directory.value, owner: identity.owner,
                 segmentBytes: settings.integer(.logSegmentBytes))
+            let disk = try SystemDisk(keepingOpen: directory.value.logPath)
+            writing.writer?.disk = disk
         }
     }
 

@@ -1,25 +1,45 @@
-/// The number of clients that the limit of open files allows.
+/// Divides the limit of open files between the clients and the node itself.
+///
+/// The node needs descriptors for its logs, snapshots, keyspaces, tier, backups and links. Their number changes while it
+/// runs, so two rules apply. maxclients leaves a share of the limit to the node. And whatever the node has open already,
+/// no client gets a descriptor from the upper half of that share.
 import A2NodeState
 import A2OS
 
 struct DescriptorBudget {
-    /// Descriptors reserved for other uses than clients: 32, as in Redis, and two for each loop.
-    let reserved: Int
-    /// Requested in addition and not available to clients: for peer links, log files and snapshots. The log cannot
-    /// continue without a descriptor for its next file.
-    private let spare: Int
+    /// For the threads and the listeners: 32, as in Redis, and two for each loop.
+    private let fixedCount: Int
+    /// What the node needs in the largest cluster.
+    private let shareMax: Int
+
+    private static let shareMin = 64
 
     init(loopCount: Int) {
-        reserved = 32 + 2 * loopCount
+        fixedCount = 32 + 2 * loopCount
         // Each loop may have a link to and from every other node, and a ring. Each strong keyspace has four files.
-        spare = 1024 + 64 + (2 * 255 + 1) * loopCount + 4 * KeyspaceDefinition.countMax
+        shareMax = 1024 + 64 + (2 * 255 + 1) * loopCount + 4 * KeyspaceDefinition.countMax
     }
+
+    /// No client fits into this limit.
+    var uselessLimitMax: Int { fixedCount + Self.shareMin }
+
+    private func share(of limit: Int) -> Int { min(max(limit / 4, Self.shareMin), shareMax) }
 
     /// Raises the limit as far as `clients` need and the system allows; returns how many of them fit and the limit.
     func fit(_ clients: Int) -> (clients: Int, limit: Int) {
-        let answer = ProcessFacts.raiseDescriptorLimit(to: clients + reserved + spare)
+        let answer = ProcessFacts.raiseDescriptorLimit(to: clients + fixedCount + shareMax)
         // Assume the usual limit if the real one is unknown.
         let limit = answer < 0 ? 1024 : answer
-        return (min(clients, limit - reserved), limit)
+        return (min(clients, limit - fixedCount - share(of: limit)), limit)
     }
+
+    /// The first descriptor that no client may keep. The kernel hands out the lowest free one, so a connection with this
+    /// number shows that all below are in use. The limit is read each time, because an operator may change it.
+    var clientDescriptorEnd: Int {
+        let limit = MachineFacts.descriptorLimit
+        return limit - share(of: limit) / 2
+    }
+
+    /// For the connections to the peer port that have not authenticated.
+    var unauthenticatedLinksMax: Int { share(of: MachineFacts.descriptorLimit) / 4 }
 }

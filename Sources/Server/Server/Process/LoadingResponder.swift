@@ -84,7 +84,8 @@ private final class Answering {
         let isHTTP = port != 0 && port == limits.httpPort
         let isEncrypted = isHTTP ? limits.encryptsHTTP : port != 0 && port == limits.tlsPort
         let tls = isEncrypted ? shared.certificates.context.flatMap { try? TLSStream(descriptor, $0, .acceptor) } : nil
-        guard clients.count < Self.clientCountMax, isEncrypted == (tls != nil),
+        guard clients.count < Self.clientCountMax, descriptor < shared.descriptors.clientDescriptorEnd,
+            isEncrypted == (tls != nil),
             (try? poller.addLevelTriggered(descriptor, token: UInt64(descriptor))) != nil
         else { return Socket.close(descriptor) }
         clients[descriptor] = Client(

@@ -113,6 +113,7 @@ extension ProcessInterface {
         shiftWallClock = { SimulatedFaults.shiftWallClock(milliseconds: $0) }
         simulateDisk = { SimulatedFaults.setDisk(isFull: $0) }
         hangDisk = { SystemDisk.hangEndMilliseconds.store(SystemClock.monotonicMilliseconds + $0, ordering: .relaxed) }
+        descriptorShortage = { MachineFacts.descriptorShortage }
         secretBytes = { Entropy.bytes($0) }
         readFile = { (path) throws(ValueError) in
             do throws(SystemError) { return try Files.read(path) } catch { throw ValueError(error.description) }

@@ -22,7 +22,6 @@ struct ConnectionLimits: Sendable {
     var bulkBytesMax = Limits.bulkBytesMax
     var queryBufferBytesMax = Limits.queryBufferBytesMax
     var output = OutputLimits.standard
-    var hasPassword = false
     /// 0: none.
     var tlsPort = 0
     var httpPort = 0
@@ -136,6 +135,8 @@ final class ProcessState: Sendable {
         let keptBytes = node.settings.integer(.logSegmentBytes) / 2
         return !log.buffer.hasReservedSpace(upTo: node.backlog.end + UInt64(keptBytes))
     }
+
+    var descriptors: DescriptorBudget { DescriptorBudget(loopCount: mailboxes.count) }
 
     var limits: ConnectionLimits { limitsBox.withLock { $0 } }
 

@@ -59,6 +59,8 @@ public enum ServerMain {
         chosen.tier = tier
         var peers = peers
         if chosen.store?.remembersPeers == true { try peers.keepLinkingWithPeers(settings) }
+        peers.unauthenticatedMax = min(
+            peers.unauthenticatedMax, DescriptorBudget(loopCount: loopCount).unauthenticatedLinksMax)
         chosen.peers = peers
         let runtime = try Runtime(chosen, logger)
         // After the runtime has blocked the signals, which would otherwise end the process through this thread.
@@ -104,7 +106,8 @@ public enum ServerMain {
         guard clients > 0 else {
             throw SettingsError(
                 place: "maxclients",
-                message: "a limit of \(limit) open files leaves none for clients; raise it above \(budget.reserved), "
+                message:
+                    "a limit of \(limit) open files leaves none for clients; raise it above \(budget.uselessLimitMax), "
                     + "with ulimit -n or systemd's LimitNOFILE")
         }
         logger.warning(
@@ -130,7 +133,6 @@ extension ConnectionLimits {
         bulkBytesMax = settings.integer(.protoMaxBulkLen)
         queryBufferBytesMax = settings.integer(.clientQueryBufferLimit)
         output = settings.outputLimits
-        hasPassword = !settings.text(.requirepass).isEmpty
         tlsPort = settings.integer(.tlsPort)
         httpPort = Int(settings.address(.http)?.port ?? 0)
         grpcPort = Int(settings.address(.grpc)?.port ?? 0)

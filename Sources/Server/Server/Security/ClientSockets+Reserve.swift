@@ -16,13 +16,23 @@ enum ReservedPlace {
 
     static let countMax = 8
     static let error: StaticString = "ERR max number of clients reached"
-    static let reason: StaticString = "maxclients is reached: raise it, or set timeout to close idle clients"
     fileprivate static let trialMilliseconds: Int64 = 2000
     fileprivate static let idleMillisecondsMax: Int64 = 60_000
+
+    /// `isFull`: maxclients is reached. Otherwise the `DescriptorBudget` has no room.
+    static func reason(isFull: Bool) -> StaticString {
+        isFull
+            ? "maxclients is reached: raise it, or set timeout to close idle clients"
+            : "the limit of open files is nearly reached: raise it with prlimit and LimitNOFILE, or close idle clients"
+    }
 }
 
 extension ClientSockets {
     private var isFull: Bool { shared.clientCount.load(ordering: .relaxed) > limits.clientsMax }
+
+    private func needsReservedPlace(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
+        isFull || connection.pointee.descriptor >= shared.descriptors.clientDescriptorEnd
+    }
 
     /// False if the client has been refused. The command still has to pass the ACL.
     @inline(__always)
@@ -35,7 +45,7 @@ extension ClientSockets {
     private func admitsInReserve(
         _ command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
-        guard isFull else {
+        guard needsReservedPlace(connection) else {
             releaseReservedPlace(of: connection)
             return true
         }
@@ -63,7 +73,7 @@ extension ClientSockets {
                 case .onTrial: connection.pointee.createdMilliseconds + ReservedPlace.trialMilliseconds
                 case .held: connection.pointee.lastActiveMilliseconds + ReservedPlace.idleMillisecondsMax
                 }
-            if !isFull {
+            if !needsReservedPlace(connection) {
                 releaseReservedPlace(of: connection)
             } else if steadyMilliseconds < deadline || place == .held && connection.pointee.isSuspended {
                 reservedClients.append(client)
@@ -84,7 +94,8 @@ extension ClientSockets {
     private func refuse(_ connection: UnsafeMutablePointer<ClientConnection>) {
         LoopCounters.bump(counters.connectionsRejected, 1)
         connection.reply.pointee.error(ReservedPlace.error)
-        warnings.noteRefused(ReservedPlace.reason, address: connection.pointee.address, clientsMax: limits.clientsMax)
+        warnings.noteRefused(
+            ReservedPlace.reason(isFull: isFull), address: connection.pointee.address, clientsMax: limits.clientsMax)
         scheduler.closeAfterReply(connection)
     }
 }

@@ -149,14 +149,30 @@ final class RunnerPool: Sendable {
         case .sleeper(let wakeUp): wakeUp.signal()
         case .newThread:
             do {
-                let wakeUp = try WakeUp()
-                _ = try Thread.start(name: "a2-runner", stackBytes: ScriptThread.stackBytes) { [self] in serve(wakeUp) }
-            } catch {
-                queue.withLock {
-                    $0.threadCount -= 1
-                    precondition($0.threadCount > 0, "no thread for the strong keyspaces could start: \(error)")
+                _ = try Thread.start(name: "a2-runner", stackBytes: ScriptThread.stackBytes) { [self] in begin() }
+            } catch { forgetThread(error) }
+        }
+    }
+
+    /// A new thread waits for its descriptor only if no other can do the work.
+    private func begin() {
+        while true {
+            do throws(SystemError) { return serve(try WakeUp()) } catch {
+                let isNeeded = queue.withLock { queue in
+                    if queue.threadCount == 1 { return true }
+                    queue.threadCount -= 1
+                    return false
                 }
+                guard isNeeded else { return }
+                do throws(SystemError) { try error.awaitDescriptor() } catch { return forgetThread(error) }
             }
+        }
+    }
+
+    private func forgetThread(_ error: any Error) {
+        queue.withLock {
+            $0.threadCount -= 1
+            precondition($0.threadCount > 0, "no thread for the strong keyspaces could start: \(error)")
         }
     }
 

@@ -92,7 +92,11 @@ final class VotingControl: Sendable {
         do {
             _ = try Thread.start(name: "a2-strong-disk") { [self] in runDisk() }
             _ = try Thread.start(name: "a2-voting") { [self] in
-                do throws(SystemError) { try VotingThread(self).run() } catch { giveUp(error) }
+                while true {
+                    do throws(SystemError) { try VotingThread(self).run() } catch {
+                        do throws(SystemError) { try error.awaitDescriptor() } catch { giveUp(error) }
+                    }
+                }
             }
         } catch { giveUp(error) }
     }
@@ -106,7 +110,7 @@ final class VotingControl: Sendable {
     private func runDisk() {
         do throws(StorageError) {
             if let directory = host.directory {
-                let store = StrongStore(in: directory, on: SystemDisk())
+                let store = StrongStore(in: directory, on: SystemDisk.awaitingDescriptors)
                 store.runLanes = WorkerPool(name: "a2-sync").run
                 try serve(store)
             } else {

@@ -25,6 +25,8 @@ enum Fault: CaseIterable, Sendable {
     /// The node's connections break, and no peer can open a new one to it.
     case undialable
     case stalledDisk, slowDisk, fullDisk
+    /// The process has reached its limit of open files.
+    case noDescriptors
     /// The limit of the process is so low that the node takes no data from its peers.
     case tightMemory
     /// Buffers take the process to its limit of memory, so that writes and merges wait.
@@ -110,7 +112,7 @@ extension SimulatedCluster {
         case .memoryPressure: pressMemory(of: node, milliseconds: milliseconds)
         case .fullProcess: fillProcess(of: node, milliseconds: milliseconds)
         case .undialable: banDials(to: node, milliseconds: milliseconds)
-        case .stalledDisk, .slowDisk, .fullDisk, .clockStep, .clockLeap, .clockBehind:
+        case .stalledDisk, .slowDisk, .fullDisk, .noDescriptors, .clockStep, .clockLeap, .clockBehind:
             disturbMachine(of: node, with: fault, milliseconds: milliseconds)
         case .flush: flush(at: node)
         case .undo: undoDeletion(at: node)
@@ -437,6 +439,9 @@ extension SimulatedCluster {
             case .fullDisk:
                 expectedErrors += ["No space left", "the disk is full"]
                 machine.disk.capacityBytes = machine.disk.usedBytes
+            case .noDescriptors:
+                expectedErrors.append("open files")
+                machine.lacksDescriptors = true
             case .clockLeap where members.count > 1, .clockBehind:
                 expectedErrors.append("clock")
                 machine.wallOffsetMilliseconds += fault == .clockLeap ? 86_400_000 : -3_600_000
@@ -448,6 +453,7 @@ extension SimulatedCluster {
             }
             pass(milliseconds: milliseconds)
             machine.stalledPath = nil
+            machine.lacksDescriptors = false
             machine.slowSync = nil
             machine.disk.capacityBytes = .max
             machine.wallOffsetMilliseconds = offset
