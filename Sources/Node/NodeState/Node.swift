@@ -180,6 +180,8 @@ public final class Node: Sendable {
     public var isLoading: Bool {
         get { loading.load(ordering: .relaxed) }
         set {
+            // First, so that a client that has seen the end of loading finds its user confirmed.
+            users.noteLoading(newValue)
             loading.store(newValue, ordering: .relaxed)
             refreshSlowPath()
         }

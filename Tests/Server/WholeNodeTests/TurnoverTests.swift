@@ -67,6 +67,39 @@ import Testing
         }
     }
 
+    @Test("A login at a joining node gives no right that the cluster has revoked", arguments: [true, false])
+    func rightsDuringJoin(isRevoked: Bool) {
+        simulate(Layout(regions: [1], hasSecret: true)) { cluster in
+            let owner = cluster.client(1)
+            owner.call("SET salary secret")
+            if isRevoked { owner.call("ACL SETUSER default off") }
+            let joiner = cluster.addNode(inRegion: 0)
+            joiner.options = ["requirepass=early"]
+            var endpoint = joiner.endpoint
+            endpoint.password = "early"
+            let client = SimulatedClient(endpoint, trace: nil)
+            cluster.cutting(cluster.paths(joiner)) {
+                cluster.start(joiner)
+                cluster.pass(milliseconds: 3000)
+                for line in ["INFO", "A2.PEERS", "A2.HEALTH", "CONFIG GET port", "CLIENT SETNAME early"] {
+                    cluster.expect(!client.call(line).isError, "\(line) is refused")
+                }
+                cluster.expect(client.call("CONFIG GET requirepass").leaves == [], "a secret is shown")
+                for line in [
+                    "CONFIG SET backup-to /tmp", "CONFIG REWRITE", "ACL LIST", "ACL SETUSER intruder on", "MONITOR",
+                    "A2.EXPORT 0", "A2.RELAY 1 1000 INFO", "SUBSCRIBE news", "CLIENT TRACKING ON BCAST",
+                    "CLIENT PAUSE 9",
+                ] {
+                    let reply = client.call(line).errorText ?? "OK"
+                    cluster.expect(reply.hasPrefix("LOADING"), "\(line) gets \(reply)")
+                }
+            }
+            cluster.wait { joiner.hasLogged("finished loading") ? nil : "the node has not joined" }
+            let reply = client.call("GET salary")
+            cluster.expect((reply.text == "secret") != isRevoked, "the earlier login reads \(reply.leaves)")
+        }
+    }
+
     @Test("Quotas move with their partitions, and lose no token") func quotas() {
         simulate(Layout(copies: 2)) { cluster in
             let keys = (0..<12).map { "quota\($0)" }

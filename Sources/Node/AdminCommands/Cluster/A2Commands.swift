@@ -33,7 +33,8 @@ let a2Commands: [Command] = [
             "Reads a string and the Unix time of its last write in milliseconds. Replies null if the key is missing.",
         since: "0.9.0", group: "a2", handler: getWithTime),
     Command(
-        name: "A2.VERSIONS", arity: -1, impact: .reads, flags: [flags, .relayable], arguments: "[partition]",
+        name: "A2.VERSIONS", arity: -1, impact: .reads, flags: [flags, .relayable, .servesJoin],
+        arguments: "[partition]",
         summary:
             "Shows the version vector of one partition or of all: the latest timestamp that this node has applied from each replica.",
         since: "0.9.0", group: "a2", complexity: "O(R) per partition, for R replicas.",

@@ -56,7 +56,7 @@ let clusterCommands: [Command] = [
                 summary: "Describes each reachable node in this region on one line, with its address and slots.",
                 handler: nodes),
             Command(
-                name: "PEERS", arity: 2, impact: .reads, flags: [.admin, .loading, .stale],
+                name: "PEERS", arity: 2, impact: .reads, flags: [.admin, .loading, .stale, .servesJoin],
                 summary: "Lists the other members as name|address|state, as a2db does. A2.PEERS shows more.",
                 since: "0.10.0", group: "cluster", complexity: "O(N) for N peers.", handler: listPeers),
             row(

@@ -8,7 +8,7 @@ import A2RESP
 
 let formatCommands: [Command] = [
     Command(
-        name: "A2.FORMAT", arity: 1, flags: [.admin, .loading, .stale, .fast, .informative],
+        name: "A2.FORMAT", arity: 1, flags: [.admin, .loading, .stale, .fast, .informative, .servesJoin],
         summary: "Shows for each member the format level that it writes, and the highest that its binary reads.",
         since: "0.9.0", group: "a2", complexity: "O(N) for N members.",
         conflict: "shows the cluster as this node sees it", tips: "nondeterministic_output", handler: format),

@@ -28,7 +28,7 @@ let peerCommands: [Command] = [
         conflict: "expelling a node twice is harmless; its writes that reached no other member are lost",
         handler: expel),
     Command(
-        name: "A2.INIT", arity: 1, impact: .administers, flags: steeringFlags,
+        name: "A2.INIT", arity: 1, impact: .administers, flags: steeringFlags.union(.servesJoin),
         summary:
             "Founds a new, empty cluster on a node that waits for its peers, unless one of them answers as a member.",
         since: "0.9.0", group: "a2", conflict: "on two nodes that cannot reach each other it founds two clusters",
@@ -47,7 +47,7 @@ let peerCommands: [Command] = [
             "Disturbs the links with a peer, for tests. DOWN cuts the direct path, so that they are tunnelled through a third member; BLOCK forbids that too; DELAY holds incoming messages back; UP ends all three.",
         since: "0.9.0", group: "a2", conflict: "affects only this node's end of the links", handler: link),
     Command(
-        name: "A2.PEERS", arity: 1, flags: [.admin, .loading, .stale, .fast, .informative, .relayable],
+        name: "A2.PEERS", arity: 1, flags: [.admin, .loading, .stale, .fast, .informative, .relayable, .servesJoin],
         summary: "Shows each peer's identity, membership, link state, replication lag and unacknowledged writes.",
         since: "0.9.0", group: "a2", complexity: "O(N) for N peers.",
         conflict: "shows the cluster as this node sees it", tips: "nondeterministic_output", handler: peers),

@@ -23,7 +23,7 @@ let placementCommands: [Command] = [
         call.reply.ok()
     },
     Command(
-        name: "A2.PLACEMENT", arity: -1, flags: [.admin, .loading, .stale, .informative, .relayable],
+        name: "A2.PLACEMENT", arity: -1, flags: [.admin, .loading, .stale, .informative, .relayable, .servesJoin],
         arguments: "[partition]",
         summary:
             "Shows the members with their zones and weights, and for each partition its planned holders in this region, the phase of every copy, and what a move of this node waits for.",

@@ -31,7 +31,7 @@ let recordCommands: [Command] = [
                     "Stores fields on all nodes. An empty value deletes a setting. Requires permission for CONFIG SET and ACL SETUSER.",
                 since: "0.10.0", group: "a2", complexity: "O(N) for N stored fields.", handler: setRecords),
             Command(
-                name: "STATUS", arity: 2, impact: .reads, flags: reads,
+                name: "STATUS", arity: 2, impact: .reads, flags: reads.union(.servesJoin),
                 summary: "Shows this node's options without secrets, and how far it has carried out the records.",
                 since: "0.10.0", group: "a2", complexity: "O(N) for N options.", tips: "nondeterministic_output",
                 handler: recordStatus),

@@ -12,7 +12,7 @@ private let flags: CommandFlags = [.admin, .noScript, .loading, .stale, .allowBu
 
 let healthCommands: [Command] = [
     Command(
-        name: "A2.HEALTH", arity: 1, impact: .reads, flags: flags,
+        name: "A2.HEALTH", arity: 1, impact: .reads, flags: flags.union(.servesJoin),
         summary:
             "Reports the findings of this node and of the peers that it hears: code, severity, since when, evidence and next step. See a2-health(7).",
         since: "0.10.0", group: "a2", complexity: "O(N) for N members.",

@@ -17,7 +17,8 @@ let configurationCommands: [Command] = [
         conflict: "settings apply to this node only and are not replicated",
         subcommands: [
             Command(
-                name: "GET", arity: -3, impact: .reads, flags: flags, arguments: "parameter [parameter ...]",
+                name: "GET", arity: -3, impact: .reads, flags: flags.union(.servesJoin),
+                arguments: "parameter [parameter ...]",
                 summary: "Shows this node's settings whose names fit any of the glob patterns.", since: "2.0.0",
                 group: "server", complexity: "O(N*P) for N settings and P patterns.",
                 handler: configGet),
@@ -65,8 +66,10 @@ let configurationCommands: [Command] = [
 @Sendable
 private func configGet(_ call: inout Invocation) throws(CommandError) {
     let arguments = call.arguments
+    let hidesSecrets = call.session.isOnProbation
     let found = call.node.settings.parameters { name in
-        name.withBytes { name in
+        if hidesSecrets, RedisDirective.isSecret(name) { return false }
+        return name.withBytes { name in
             (2..<arguments.count).contains { GlobPattern(arguments[$0], ignoresCase: true).matches(name) }
         }
     }

@@ -8,7 +8,7 @@ private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
 
 let historyCommands: [Command] = [
     Command(
-        name: "A2.EVENTS", arity: -1, impact: .reads, flags: [flags.union(.readsAllKeys), .relayable],
+        name: "A2.EVENTS", arity: -1, impact: .reads, flags: [flags, .readsAllKeys, .relayable, .servesJoin],
         arguments: "[since-unix-ms]",
         summary:
             "Shows the last 1000 notices, warnings and errors in this node's log. Requires read access to all keys.",
@@ -22,7 +22,8 @@ let historyCommands: [Command] = [
         since: "0.10.0", group: "a2", complexity: "O(N) for N entries.",
         conflict: "covers only this node", tips: "nondeterministic_output", handler: audit),
     Command(
-        name: "A2.HISTORY", arity: -1, flags: [flags.union(.informative), .relayable], arguments: "[since-unix-ms]",
+        name: "A2.HISTORY", arity: -1, flags: [flags, .informative, .relayable, .servesJoin],
+        arguments: "[since-unix-ms]",
         summary:
             "Shows the last hour in ten-second samples: commands, replicated writes, memory, clients and replication lag.",
         since: "0.9.0", group: "a2", complexity: "O(N) for N samples.",

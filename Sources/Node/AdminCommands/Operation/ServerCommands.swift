@@ -26,7 +26,7 @@ let serverCommands: [Command] = [
         conflict: "every node is a master and accepts writes", categories: "@admin @dangerous", handler: role),
     Command(
         name: "SHUTDOWN", arity: -1, impact: .endangers("stops the server", unless: ["abort"]),
-        flags: [.admin, .noScript, .loading, .stale, .noMulti, .allowBusy],
+        flags: [.admin, .noScript, .loading, .stale, .noMulti, .allowBusy, .servesJoin],
         arguments: "[NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]",
         summary:
             "Stops this node after giving its peers time to receive its writes; NOW skips that wait. SAFE and FAILOVER refuse if the node has peers but none is ready for its clients, unless FORCE is given. SAVE and NOSAVE have no effect, because the write-ahead log holds the data.",

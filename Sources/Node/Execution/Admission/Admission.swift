@@ -139,6 +139,7 @@ struct Admission {
 
     @inline(__always)
     private func checkPermission(in place: AccessLog.Place) throws(CommandError) {
+        if session.pointee.isOnProbation, !flags.contains(.servesJoin) { throw .loading }
         guard session.pointee.access != nil,
             let refusal = node.refusal(of: command, arguments, session, in: place, nowMilliseconds: nowMilliseconds)
         else { return }
@@ -343,6 +344,9 @@ struct Admission {
         _ loop: LoopConditions, _ declaredRules: (ScriptCall, Arguments) -> ScriptRules?
     ) throws(CommandError) -> WaitReason? {
         if let refusal = loop.refusal { throw refusal }
+        if session.pointee.isOnProbation, flags.contains(.loading), !flags.contains(.servesJoin), endsProbationSoon {
+            return .node
+        }
         if let reserved = loop.reserved {
             let isBlocked = needs(reserved, orWrites: loop.copiedKeys)
             if isBlocked, flags.contains(.managesUsers), session.pointee.access?.denial(command, arguments) == nil {
@@ -369,6 +373,10 @@ struct Admission {
         }
         return nil
     }
+
+    /// A member's users are provisional only for the first moments of its process. And after a join, the loop renews
+    /// its sessions in its next turn.
+    private var endsProbationSoon: Bool { node[gate: .starting] != nil || !node.users.areProvisional }
 
     private func isPaused(_ loop: LoopConditions, _ declaredRules: (ScriptCall, Arguments) -> ScriptRules?) -> Bool {
         guard loop.pause != .off || loop.waitsForDisk, !flags.contains(.allowBusy),

@@ -71,7 +71,7 @@ let clientCommands: [Command] = [
                     "Disconnects the clients of this node that match all of the given filters. The prefix NOT- inverts a filter.",
                 handler: clientKill),
             row(
-                "LIST", arity: -2, impact: .reads, flags: others.union(.relayable),
+                "LIST", arity: -2, impact: .reads, flags: [others, .relayable, .servesJoin],
                 arguments:
                     "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME <YES | NO>] [MAXAGE max-age] [NAME name] [IDLE idle-time] [FLAGS flags] [LIB-NAME lib-name] [LIB-VER lib-ver] [DB db] [CAPA capa] [IP ip]",
                 since: "2.4.0", complexity: "O(N) for N connections to this node.",

@@ -94,10 +94,9 @@ extension Invocation {
             let failure = ConnectionFailure(reason: shown, address: session.address.text)
             node.health.activity.withLock { $0.open.failedLogins.add(failure) }
             // The users arrive with the data, and clients retry after LOADING. The attempt still counts as a guess.
-            throw node.isLoading && name.string != "default" ? CommandError.loading : .wrongPassword
+            throw node.users.areProvisional && name.string != "default" ? CommandError.loading : .wrongPassword
         }
-        let node = node
-        session.logIn(as: user, password: password, on: node)
+        session.logIn(as: user, password: password)
     }
 }
 

@@ -8,12 +8,16 @@ public final class User: Sendable {
     private let life: UInt64
     /// Nil if the user is unrestricted.
     public let access: Access?
+    /// The node is still loading the cluster's users, which may revoke this one. Its clients run only commands that
+    /// `servesJoin`, and their logins are checked again afterwards.
+    public let isProvisional: Bool
 
     public static let standardName = Array("default".utf8)
     /// For commands that the node runs by itself. It is never checked or listed, so its rules need no commands.
     public static let unrestricted = User(standardName, .unrestricted(CommandTable([])))
 
-    init(_ name: [UInt8], _ rules: UserRules, life: UInt64 = 0) {
+    init(_ name: [UInt8], _ rules: UserRules, life: UInt64 = 0, isProvisional: Bool = false) {
+        self.isProvisional = isProvisional
         self.name = name
         self.rules = rules
         self.life = life
@@ -25,12 +29,28 @@ public final class User: Sendable {
     /// For the default user: whether a new connection needs no AUTH.
     public var admitsAll: Bool { rules.isOn && rules.takesEveryPassword }
 
+    /// Whether a login that presented this would succeed now.
+    public func accepts(_ credential: Credential) -> Bool {
+        switch credential {
+        case .none: admitsAll
+        case .password(let hash): admitsAll || isOn && rules.passwords.contains { HMAC.areEqual($0, hash) }
+        case .certificate: isOn
+        }
+    }
+
     /// Whether clients authenticated as `former` carry over to this user.
     public func continues(_ former: User) -> Bool {
         life == former.life
     }
 
     public var line: [UInt8] { [Array("user".utf8), name, rules.text].spaced }
+}
+
+/// The proof that a client gave when it logged in.
+public enum Credential: Sendable {
+    case none
+    case password(hash: [UInt8])
+    case certificate
 }
 
 public final class Access: Sendable {

@@ -13,6 +13,7 @@ public final class UserDirectory: Sendable {
         var formerPassword: [UInt8]?
         var file: String?
         var areLocal = false
+        var isNodeLoading = false
         var allChannels = false
         var mapsCertificates = false
     }
@@ -55,6 +56,9 @@ public final class UserDirectory: Sendable {
     /// The users come from an ACL file or from `user` directives, and are not replicated across the cluster.
     public var areLocal: Bool { state.withLock { $0.areLocal } }
 
+    /// See `User.isProvisional`.
+    public var areProvisional: Bool { standard.isProvisional }
+
     public var file: String? { state.withLock { $0.file } }
 
     public func facts(of name: [UInt8]) -> Set<UserFact> { state.withLock { $0.facts[name] ?? [] } }
@@ -75,7 +79,7 @@ public final class UserDirectory: Sendable {
         guard let user = self[name.array], user.isOn else { return nil }
         // With certificate mapping, passwordless users are for certificates only, even if created on another node.
         if user.rules.takesEveryPassword { return mapsCertificates && user.name != User.standardName ? nil : user }
-        return user.rules.passwords.contains { HMAC.areEqual($0, hash) } ? user : nil
+        return user.accepts(.password(hash: hash)) ? user : nil
     }
 
     /// The rules that result from ACL SETUSER with these words.
@@ -128,6 +132,14 @@ public final class UserDirectory: Sendable {
         }
     }
 
+    /// The users arrive with the data, so they are provisional while the node loads that.
+    func noteLoading(_ isLoading: Bool) {
+        state.withLock { state in
+            guard exchange(&state.isNodeLoading, with: isLoading) != isLoading, !state.areLocal else { return }
+            for name in Array(state.users.keys) { compile(name, &state) }
+        }
+    }
+
     public func accept(formerPassword password: String?) {
         let hash = password?.withBytes(UserRules.hash)
         state.withLock { state in
@@ -166,7 +178,8 @@ public final class UserDirectory: Sendable {
             rules?.add(password: own)
             if let former = state.formerPassword { rules?.add(password: former) }
         }
-        state.users[name] = rules.map { User(name, $0, life: facts.life) }
+        let isProvisional = state.isNodeLoading && !state.areLocal
+        state.users[name] = rules.map { User(name, $0, life: facts.life, isProvisional: isProvisional) }
         changes.add(1, ordering: .releasing)
     }
 

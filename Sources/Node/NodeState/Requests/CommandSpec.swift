@@ -82,6 +82,9 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let createsIndex = CommandFlags(rawValue: 1 << 54)
     /// Only looks at its keys, or replaces them whole, so the values of cold keys may stay on disk.
     public static let ignoresValues = CommandFlags(rawValue: 1 << 55)
+    /// A provisional user may run it: it changes nothing that outlasts a join, and shows no value and no secret. Only an
+    /// administrative command states this flag. For the others it follows from the row.
+    public static let servesJoin = CommandFlags(rawValue: 1 << 56)
     /// A call may be recorded in the `AuditLog`. This flag follows from the row's `CommandImpact`.
     public static let audited = CommandFlags(rawValue: 1 << 58)
     /// Applications send it, as opposed to consoles and exporters. It follows from the row, and is never stated.
@@ -282,7 +285,10 @@ public struct CommandSpec: Sendable {
         self.impact = impact
         self.secrets = secrets
         let isOfOperators = !flags.isDisjoint(with: [.admin, .monitors]) || group.description == "server"
-        self.flags = flags.union(impact.isAudited ? .audited : [])
+        let isHarmless =
+            flags.contains(.loading) && impact.onlyReads && keys.isEmpty
+            && flags.isDisjoint(with: [.admin, .pubsub, .readsAllKeys])
+        self.flags = flags.union(impact.isAudited ? .audited : []).union(isHarmless ? .servesJoin : [])
             .union(flags.contains(.write) || !isOfOperators ? .ofApplications : [])
         self.keys = keys
         hasKeys = !keys.isEmpty

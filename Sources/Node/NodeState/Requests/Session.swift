@@ -17,11 +17,18 @@ public struct Session: ~Copyable {
         didSet { if isAuthenticated { hasNeverAuthenticated = false } }
     }
     public private(set) var hasNeverAuthenticated: Bool
-    public var user = User.unrestricted { didSet { access = user.access } }
+    public var user = User.unrestricted {
+        didSet {
+            access = user.access
+            if exchange(&isOnProbation, with: user.isProvisional) != isOnProbation { refreshNeedsSlowPath() }
+        }
+    }
     /// A copy of the user's `access`, so that the fast path needs only one load.
     public private(set) var access: Access?
-    /// The client was admitted without a password before the node had loaded the cluster's users.
-    public var isOnProbation = false
+    /// A copy of the user's `isProvisional`.
+    public private(set) var isOnProbation = false
+    /// Checked again when a provisional user is replaced. A password is kept only for such a user.
+    public var credential = Credential.none
     public var name: [UInt8] = []
     public var libraryName: [UInt8] = []
     public var libraryVersion: [UInt8] = []
@@ -83,21 +90,19 @@ public struct Session: ~Copyable {
 
     /// For a new connection, and after RESET.
     public mutating func begin(on node: Node) {
-        // Read before the user: once loading has finished, the directory has the cluster's users.
-        let isLoading = node.isLoading
         tokens = TokenSession()
         sourcePassword = []
         user = node.users.standard
         isAuthenticated = user.admitsAll
-        isOnProbation = isLoading && isAuthenticated
+        credential = .none
         refreshNeedsSlowPath()
     }
 
-    public mutating func logIn(as user: User, password: ByteView = .empty, on node: Node) {
+    public mutating func logIn(as user: User, password: ByteView = .empty) {
         sourcePassword = user.access == nil ? [] : password.array
         self.user = user
         isAuthenticated = true
-        isOnProbation = user.admitsAll && (isOnProbation || node.isLoading)
+        credential = user.isProvisional && !password.isEmpty ? .password(hash: UserRules.hash(password)) : .none
         refreshNeedsSlowPath()
     }
 
@@ -110,7 +115,7 @@ public struct Session: ~Copyable {
         isUnusual =
             !isAuthenticated || replyMode != .on || isMonitor || isNoTouch || isNoEvict
             || isSubscribed || tracking != nil || (consistency ?? .local) != .local || openBatch != nil
-            || watch == .source
+            || watch == .source || isOnProbation
     }
 
     public mutating func beginTransaction() {

@@ -71,7 +71,7 @@ final class ClientSockets {
         func isOn(_ port: Int) -> Bool { port != 0 && localAddress.hasSuffix(":\(port)") }
         let isSentinel = isOn(limits.sentinelPort)
         if isSentinel { session.user = node.users.observer } else { session.begin(on: node) }
-        if let user { session.logIn(as: user, on: node) }
+        if let user { session.logIn(as: user) }
         session.address = Array(address.utf8)
         session.localAddress = localAddress
         let connection = UnsafeMutablePointer(

@@ -34,7 +34,6 @@ extension EventLoop {
         finishClosing()
         if limits.sentinelPort != 0 { announceSentinelSwitch() }
         if index == 0 { shared.keyMigrator.closeIdle(nowMilliseconds: now) }
-        endProbation()
         counters.tickMilliseconds.store(now, ordering: .relaxed)
         let times = ProcessFacts.threadCPUTimes
         counters.userCPUMicroseconds.store(times.userMicroseconds, ordering: .relaxed)

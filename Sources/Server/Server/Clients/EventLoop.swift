@@ -55,8 +55,6 @@ final class EventLoop {
     var sentinels = SentinelWatch()
     /// The generation of the users when the loop last updated its sessions' permissions.
     var usersGeneration: UInt64 = 0
-    /// The node's loading state at the last tick.
-    var wasLoading = true
 
     /// The longest time for which sockets are not polled.
     private static let disregardMillisecondsMax = 2

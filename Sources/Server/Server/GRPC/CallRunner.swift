@@ -54,7 +54,7 @@ final class CallRunner: SocketlessClient, ClientProtocol {
         guard let client else { return }
         assert(repliesAwaited == 0 && !client.pointee.isSuspended, "a runner is started twice")
         if client.session.pointee.user !== user || !client.session.pointee.isAuthenticated {
-            client.session.pointee.logIn(as: user, on: node)
+            client.session.pointee.logIn(as: user)
         }
         client.session.pointee.strong.readMode = readMode
         client.pointee.lastActiveMilliseconds = scheduler.nowMilliseconds

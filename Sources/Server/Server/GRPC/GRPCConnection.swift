@@ -57,7 +57,7 @@ final class GRPCConnection: ProtocolDriver {
         anonymousState = connection.session.pointee.isAuthenticated ? .complete : .awaited
         output.initialize(to: ReplyWriter(capacity: 256))
         // From here on only a client certificate authenticates the connection itself.
-        connection.session.pointee.logIn(as: node.users.observer, on: node)
+        connection.session.pointee.logIn(as: node.users.observer)
         session.accept = { [unowned self] in GRPCCall(self) }
     }
 

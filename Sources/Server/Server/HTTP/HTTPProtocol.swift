@@ -150,7 +150,7 @@ final class HTTPProtocol: ClientProtocol {
     }
 
     private func run(_ route: HTTPRoute) {
-        if route.isPublic { session.pointee.logIn(as: shared.node.users.observer, on: shared.node) }
+        if route.isPublic { session.pointee.logIn(as: shared.node.users.observer) }
         if route.commands.isEmpty { respond(route.respond([])) } else { start(route.commands, .runs(route)) }
     }
 
@@ -174,7 +174,9 @@ final class HTTPProtocol: ClientProtocol {
 
     private func take(_ reply: ReplyValue) {
         switch (state, reply) {
-        case (.logsIn(let head), .error): refuse(head, with: HTTPResponse(.unauthorized, ReplyJSON().outcome(reply)))
+        case (.logsIn(let head), .error(let text)):
+            let isEarly = text.starts(with: "LOADING".utf8)
+            refuse(head, with: HTTPResponse(isEarly ? .unavailable : .unauthorized, ReplyJSON().outcome(reply)))
         case (.logsIn(let head), _): awaitInput(.awaitsBody(head))
         case (.awaitsToken, .error(let text)):
             respond(
@@ -195,7 +197,7 @@ final class HTTPProtocol: ClientProtocol {
         state = closes ? .closed : .awaitsHead
         noteSending()
         // Between requests the connection belongs to no user, so that DELUSER leaves it alone.
-        session.pointee.logIn(as: shared.node.users.observer, on: shared.node)
+        session.pointee.logIn(as: shared.node.users.observer)
         // After a malformed head the next request cannot be found, so closing is the default.
         closes = true
         wantsBody = true

@@ -114,6 +114,7 @@ extension ClientSockets {
             default: []
             }
         guard let user = names.compactMap({ node.users[$0] }).first(where: \.isOn) else { return }
-        connection.session.pointee.logIn(as: user, on: node)
+        connection.session.pointee.logIn(as: user)
+        connection.session.pointee.credential = .certificate
     }
 }

@@ -16,28 +16,24 @@ extension EventLoop {
         if node.users.generation != usersGeneration { renewAllUsers() }
     }
 
-    func endProbation() {
-        guard exchange(&wasLoading, with: node.isLoading), !wasLoading else { return }
-        applyUserEdits()
-        for case let connection? in connections.slots { connection.session.pointee.isOnProbation = false }
-    }
-
     private func renewAllUsers() {
         usersGeneration = node.users.generation
         for case let connection? in connections.slots { renewUser(connection) }
     }
 
-    /// `off` and a new password leave a connection alone, as in Redis.
+    /// `off` and a new password leave a connection alone, as in Redis, unless it logged in as a provisional user.
     func renewUser(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let session = connection.session
         let former = session.pointee.user
         if former === node.users.observer || former === node.users.replicaReader || session.pointee.spread.isHosted {
             return
         }
-        guard let user = node.users[former.name], user.continues(former),
-            user.admitsAll || !session.pointee.isOnProbation
-        else { return disconnect(connection) }
+        guard let user = node.users[former.name], user.continues(former) else { return disconnect(connection) }
         if user === former { return }
+        if former.isProvisional, session.pointee.isAuthenticated, !user.accepts(session.pointee.credential) {
+            probe("a login during a join is revoked")
+            return disconnect(connection)
+        }
         session.pointee.user = user
         guard let access = user.access else { return }
         routing.remote.revoke(session.pointee.id)
