@@ -78,6 +78,15 @@ extension EndToEnd {
             try open.waitForLog("peer connection refused")
         }
 
+        @Test("So does a password from ACL SETUSER, or a default user that is off", arguments: [">x", "off"])
+        func passwordOfUser(rule: String) throws {
+            let server = try ServerProcess.serving()
+            let port = try #require(try info(server, "a2_peer_port").flatMap { Int($0) })
+            #expect(try server.connect().call("ACL", "SETUSER", "default", rule) == .ok)
+            #expect(try RESPClient(port: port).receiveToEnd().isEmpty)
+            try server.waitForLog("peer connection refused")
+        }
+
         @Test("Nodes that are linked without a secret take no password: it would guard nothing")
         func passwordOfLinked() throws {
             let first = try ServerProcess.serving(["--node-id", "1"])
@@ -86,8 +95,10 @@ extension EndToEnd {
             try second.waitUntilReady()
             #expect(poll(forSeconds: 40) { (try? info(first, "a2_peers")) == "1" })
             for server in [first, second] {
-                let reply = try server.connect().call("CONFIG", "SET", "requirepass", "x").string
-                #expect(reply?.contains("start them with --peer-secret-file first") == true, "\(reply ?? "")")
+                for line in ["CONFIG SET requirepass x", "ACL SETUSER default >x", "ACL SETUSER default off"] {
+                    let reply = try server.connect().texts(line).joined()
+                    #expect(reply.contains("start them with --peer-secret-file first"), "\(line): \(reply)")
+                }
                 #expect(try server.connect().call("PING") == .simple(Array("PONG".utf8)))
             }
         }

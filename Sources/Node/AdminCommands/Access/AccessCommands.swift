@@ -165,6 +165,11 @@ private func aclSetUser(_ call: inout Invocation) throws(CommandError) {
     guard name.count <= 1024, rules.text.count <= 1 << 20 else {
         throw .fixed("ERR A user's name may take 1 KB, and its rules 1 MB")
     }
+    if name == User.standardName, call.node.users.standard.admitsAll, !rules.admitsAll,
+        let reason = call.node.objectionToPassword(call.node.settings)
+    {
+        throw .built("ERR The default user must stay on and without a password, because \(reason)")
+    }
     try call.store(
         rules.facts,
         renewing: UserRules.joiningSelectors(words).flatMap(UserFact.fields(namedBy:)), of: name)

@@ -27,7 +27,7 @@ public final class User: Sendable {
     public var isOn: Bool { rules.isOn }
 
     /// For the default user: whether a new connection needs no AUTH.
-    public var admitsAll: Bool { rules.isOn && rules.takesEveryPassword }
+    public var admitsAll: Bool { rules.admitsAll }
 
     /// Whether a login that presented this would succeed now.
     public func accepts(_ credential: Credential) -> Bool {

@@ -223,6 +223,16 @@ public final class UserDirectory: Sendable {
 }
 
 extension Node {
+    /// Why the default user must keep needing no password; nil if it may get one. A password protects nothing if peers
+    /// can connect without a secret, so the node would close its peer port. The settings are an argument, because CONFIG SET
+    /// holds their lock.
+    public func objectionToPassword(_ settings: Settings) -> String? {
+        guard settings.text(.peerSecretFile).isEmpty,
+            !settings.list(.peer).isEmpty || cluster.withLock({ $0.peers.contains(where: \.isPresent) })
+        else { return nil }
+        return "the nodes of this cluster connect without a secret: start them with --peer-secret-file first"
+    }
+
     /// Returns the error for a denied call and records it in ACL LOG; nil if the call is allowed.
     public func refusal(
         of command: CommandSpec.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,

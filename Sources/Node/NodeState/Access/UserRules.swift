@@ -20,6 +20,9 @@ public struct UserRules: Equatable, Sendable {
         return rules
     }
 
+    /// A login needs no password.
+    public var admitsAll: Bool { isOn && takesEveryPassword }
+
     static func hash(_ password: ByteView) -> [UInt8] { Array(SHA256.digest(password).hexadecimal.utf8) }
 
     public var flags: [String] { [isOn ? "on" : "off"] + (takesEveryPassword ? ["nopass"] : []) }

@@ -26,6 +26,9 @@ extension PeerThread where Machine: ~Copyable {
         return nextLink
     }
 
+    /// Any local process could pose as a peer, and get what clients need a password for.
+    private var isUnguarded: Bool { options.secret.isEmpty && !shared.node.users.standard.admitsAll }
+
     // MARK: Dialling
 
     func dial(_ address: PeerAddress, for purpose: PeerSocket.Dial.Purpose) {
@@ -63,6 +66,10 @@ extension PeerThread where Machine: ~Copyable {
             // A name may resolve differently than when the settings were checked, and members supply further addresses.
             guard options.allowsOutside || candidate.isLoopback else {
                 dial.failure = "\(candidate) is another machine: add --peer-secret-file FILE"
+                continue
+            }
+            guard !isUnguarded else {
+                dial.failure = "clients need a password, so peers need --peer-secret-file"
                 continue
             }
             do throws(SystemError) {
@@ -221,7 +228,7 @@ extension PeerThread where Machine: ~Copyable {
                 Socket.close(descriptor)
                 continue
             }
-            if options.secret.isEmpty, shared.limits.hasPassword {
+            if isUnguarded {
                 refuse(Socket.peerAddress(descriptor), PeerOptions.Access.unguarded.text)
                 Socket.close(descriptor)
                 continue

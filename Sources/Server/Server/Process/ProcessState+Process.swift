@@ -27,12 +27,6 @@ final class SharedBox: Sendable {
 
     var certificate: Certificate? { box.withLock { $0 }?.certificates.context?.certificate }
 
-    /// Other nodes are members of this one's cluster.
-    var hasPeers: Bool {
-        guard let node = box.withLock({ $0?.node }) else { return false }
-        return node.cluster.withLock { $0.peers.contains(where: \.isPresent) }
-    }
-
     func adoptSettings(_ changed: [Option]) { box.withLock { $0 }?.adoptSettings(changed) }
 }
 
@@ -135,6 +129,11 @@ extension SharedBox {
         return shared?.moveListeners(to: settings, because: option)
     }
 
+    fileprivate func objectionToPassword(_ settings: Settings) -> ChangeError? {
+        guard !settings.text(.requirepass).isEmpty else { return nil }
+        return shared?.node.objectionToPassword(settings).map { .refused(Option.requirepass.name, reason: $0) }
+    }
+
     fileprivate func objectionToCopies() -> ChangeError? {
         guard let shared, !shared.node.cluster.holdings.isSpread else { return nil }
         guard shared.node.cluster.source.report.order == nil else {
@@ -153,16 +152,6 @@ extension SharedBox {
         guard let name = shared.secrets == nil ? "this node" : names.first(where: { keys.validKeys(of: $0).isEmpty })
         else { return nil }
         return .refused(Option.peerAdmission.name, reason: "\(name) has no key: start it with --peer-key-file")
-    }
-
-    /// A password protects nothing if peers can connect without a secret.
-    fileprivate func objectionToPassword(_ settings: Settings) -> ChangeError? {
-        guard !settings.text(.requirepass).isEmpty, settings.text(.peerSecretFile).isEmpty,
-            !settings.list(.peer).isEmpty || hasPeers
-        else { return nil }
-        return .refused(
-            Option.requirepass.name,
-            reason: "the nodes of this cluster connect without a secret: start them with --peer-secret-file first")
     }
 }
 
