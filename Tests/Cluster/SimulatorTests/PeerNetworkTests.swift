@@ -1,5 +1,6 @@
 /// The network runs a protocol that it does not know, without replication.
 import A2Base
+import A2Commands
 import A2Membership
 import A2NodeState
 import A2PeerWire
@@ -96,6 +97,26 @@ private final class Echo: PeerProtocol {
         one.ask(payload)
         exchange(one, two)
         #expect(two.received == [payload] && one.received == [payload])
+    }
+
+    @Test("A nonce does not follow from the seed")
+    func nonces() throws {
+        let nonces = try [1, 2].map { (entropy: UInt8) in
+            var process = ProcessInterface()
+            process.secretBytes = { [UInt8](repeating: entropy, count: $0) }
+            let settings = ReplicationSettings(
+                nodeNumber: 1, name: "n1", region: "", cluster: "c", incarnation: 1, advertise: try PeerAddress("n1:1"))
+            let core = cores[0].node
+            let node = Node(
+                replica: core.replica, commands: .shared, databaseCount: core.databaseCount,
+                partitions: core.partitions,
+                backlog: core.backlog, statistics: [], process: process)
+            return PeerNetwork(
+                node: node, settings: settings, random: SeededRandom(seed: 1), recovered: RecoveredState()
+            )
+            .newNonce()
+        }
+        #expect(nonces[0] != nonces[1])
     }
 
     @Test("A message that no protocol owns closes the link")

@@ -30,7 +30,12 @@ extension PeerNetwork {
 
     var spokenProtocols: ClosedRange<UInt8> { formatLevel.peerProtocol...settings.readableLevel.peerProtocol }
 
-    func newNonce() -> UInt128 { UInt128(random.next()) << 64 | UInt128(random.next()) }
+    /// A stranger sees nonces, and could predict the seeded generator from them. That generator only keeps the nonces
+    /// apart in the simulations that have no entropy.
+    func newNonce() -> UInt128 {
+        let entropy = node.process.secretBytes(16).reduce(UInt128(0)) { $0 << 8 | UInt128($1) }
+        return entropy ^ (UInt128(random.next()) << 64 | UInt128(random.next()))
+    }
 
     var linksWithPeers: Bool { formation.isJoining || formation.isMember }
 
