@@ -3,7 +3,9 @@ import Testing
 
 extension EndToEnd {
     @Suite struct LoginPool {
-        @Test("Clients without a login take nothing that others need", arguments: ["memory", "slots", "deadline"])
+        @Test(
+            "Clients without a login take nothing that others need",
+            arguments: ["memory", "slots", "deadline", "share"])
         func steps(name: String) throws { try runGRPCSteps(name, of: "logins.py") }
 
         @Test("A leak of connections leaves the node the descriptors that it needs")

@@ -1,5 +1,5 @@
 """The steps of LoginPoolTests: logins.py BINARY NAME."""
-import contextlib, os, socket
+import contextlib, os, select, signal, socket, ssl
 import frames
 from nodes import *
 
@@ -94,6 +94,63 @@ def deadline():
         await_close(wire)
     assert public("PING") == b"PONG"
     log_in()
+
+
+def count_answered(wires):
+    poller = select.poll()
+    for wire in wires:
+        poller.register(wire, select.POLLIN)
+    return len(poller.poll(0))
+
+
+def flood(node, kind, request, send):
+    """The node finds the requests of 200 strangers at once, and after them one from `send`, which returns a function
+    that awaits its reply. Returns how many strangers have an answer by then."""
+    wires = [connect(node, kind) for _ in range(200)]
+    # The node accepts in order, so it has all of them once it has refused a later one.
+    last = connect(node, kind)
+    last.sendall(b"nonsense, and more than the head of a message\r\n\r\n")
+    await_close(last)
+    pause(node.process)
+    for wire in wires:
+        wire.sendall(request)
+    receive = send()
+    node.process.send_signal(signal.SIGCONT)
+    receive()
+    count = count_answered(wires)
+    until(lambda: count_answered(wires) == len(wires))
+    for wire in wires:
+        wire.close()
+    return count
+
+
+def share():
+    node = serve("--threads 1")
+    Node(f"--ephemeral --peer 127.0.0.1:{node.peer_port} --peer-secret-file secret", number=2)
+    until(lambda: node.call("SET key 1") == b"OK" and node.call("WAIT 1 1000") == 1)
+    sent = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        trusting().wrap_bio(ssl.MemoryBIO(), sent, server_hostname="localhost").do_handshake()
+    hello = sent.read()
+    metrics = b"HEAD /metrics HTTP/1.1\r\nHost: a2\r\n\r\n"
+
+    def read():
+        node.call.send("GET key")
+        return lambda: [node.call.read()] + [node.call("GET key") for _ in range(10)]
+
+    def probe():
+        wire = cleanup.enter_context(connect(node, "http"))
+        wire.sendall(b"GET /health HTTP/1.1\r\nHost: a2\r\n\r\n")
+        return lambda: wire.recv(4096)
+
+    def replicate():
+        node.call.send("SET key 1")
+        node.call.send("WAIT 1 0")
+        return lambda: (node.call.read(), node.call.read())
+
+    for kind, request, send in ("http", metrics, read), ("http", metrics, probe), ("handshake", hello, read), ("peer", hello, replicate):
+        # A busy machine may delay this script instead, so one attempt of several has to succeed.
+        assert any(flood(node, kind, request, send) < 100 for _ in range(5)), f"{send.__name__} waits for the strangers on the {kind} port"
 
 
 def open_files():

@@ -50,6 +50,9 @@ struct ClientConnection: ~Copyable {
     var countedBytes = 0
     /// The client has not logged in, so `LoginPool` counts its memory instead of the node.
     var isInLoginPool = false
+    /// It waits in the loop's `StrangerQueue`, and is not read meanwhile.
+    var isPostponed = false
+    var strangerStage = StrangerQueue<ClientAddress>.Stage.new
 
     var lastActiveMilliseconds: Int64
     var lastCommand: Command.Reference?

@@ -29,7 +29,8 @@ extension ClientSockets {
     /// A waiting client's input stays in the socket, as backpressure.
     @inline(__always)
     private func leavesInput(of connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
-        connection.pointee.isAwaitingSync || connection.pointee.query.count >= connection.pointee.queryBytesMax
+        connection.pointee.isAwaitingSync || connection.pointee.isPostponed
+            || connection.pointee.query.count >= connection.pointee.queryBytesMax
             || connection.pointee.isSuspended && connection.pointee.query.count > Self.turnBytesMax
                 && !connection.pointee.isBackpressured
     }

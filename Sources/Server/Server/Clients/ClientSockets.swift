@@ -26,8 +26,8 @@ final class ClientSockets {
     var hasClientOverSoftLimit = false
     var census = ClientCensus()
     var warnings: ClientWarnings
-    /// Clients in a TLS handshake whose sockets have new events.
-    var dueHandshakes: [ClientAddress] = []
+    /// The members of `logins` that have requests, or a step of their TLS handshake.
+    var strangers = StrangerQueue<ClientAddress>()
     var logins: LoginPool
     /// Those with a `ReservedPlace`. The tick removes the others.
     var reservedClients: [ClientAddress] = []

@@ -237,10 +237,15 @@ extension EventLoop {
         executeReady()
     }
 
-    func continueWalk(_ walk: Walk, of kept: Transaction, _ connection: UnsafeMutablePointer<ClientConnection>) {
+    /// The walk of a client that has not logged in, as for /metrics, advances only `inSliceOfStrangers`.
+    func continueWalk(
+        _ walk: Walk, of kept: Transaction, _ connection: UnsafeMutablePointer<ClientConnection>,
+        inSliceOfStrangers: Bool = false
+    ) {
         if waitsForDisk, kept.hasWrites { return }
         if walk.fetch?.isComplete == false { return }
         if let next = walk.partition, executor.reserved.contains(next), !walk.passParked() { return }
+        if connection.pointee.isInLoginPool, !inSliceOfStrangers { return sockets.postpone(connection) }
         scheduler.areWalksHeld = false
         guard advance(walk, of: connection) else { return }
         kept.forEach { command, arguments in

@@ -122,6 +122,7 @@ final class EventLoop {
             deliverClientEvents()
             if limits.clientBytesMax > 0 { evictClients(changed: scheduler.ready) }
             executeReady()
+            if !sockets.strangers.isEmpty { serveStrangers() }
             if scheduler.isAwaited(.turn) { stepWalks() }
             if routing.isInUse || node.cluster.keyspaces.generation != 0 { stepRemote() }
             if node.clientEvents.hasEvents(for: index) {
@@ -139,7 +140,6 @@ final class EventLoop {
             }
             scheduler.waits.endTurn()
             if !scheduler.closing.isEmpty { finishClosing() }
-            if !sockets.dueHandshakes.isEmpty { sockets.shakeHands() }
             if !sockets.logins.isEmpty { sockets.closeExcessLogins() }
             if !scheduler.closing.isEmpty { finishClosing() }
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
@@ -202,12 +202,9 @@ final class EventLoop {
 
     /// The poll timeout: zero while there is work, which the tick may have left; else until the next tick or deadline.
     private var waitMilliseconds: Int {
-        if scheduler.hasWork || upkeep.isBehind || !sockets.dueHandshakes.isEmpty
-            || node.clientEvents.hasEvents(for: index)
-        {
-            return 0
-        }
-        let next = min(upkeep.nextTickMilliseconds, scheduler.nextDeadlineMilliseconds, throttledUntilMilliseconds)
+        if scheduler.hasWork || upkeep.isBehind || node.clientEvents.hasEvents(for: index) { return 0 }
+        var next = min(upkeep.nextTickMilliseconds, scheduler.nextDeadlineMilliseconds, throttledUntilMilliseconds)
+        if !sockets.strangers.isEmpty { next = min(next, sockets.strangers.dueMilliseconds) }
         return max(Int((routing.isInUse ? min(next, routing.nextMilliseconds) : next) - steadyMilliseconds), 0)
     }
 
@@ -254,7 +251,7 @@ final class EventLoop {
             connection.pointee.peerHasClosed = true
             abandonWait(connection)
         }
-        if connection.pointee.handshake != nil { return sockets.dueHandshakes.append(connection.session.pointee.place) }
+        if connection.pointee.handshake != nil { return sockets.postpone(connection) }
         if event.isReadable { receive(connection) }
         if event.isWritable, connection.output.pointee.hasOutput { scheduler.schedule(connection) }
     }
@@ -283,10 +280,34 @@ final class EventLoop {
             connection.pointee.isReady = false
             if connection.pointee.isAwaitingSync {
                 connection.pointee.runsOnceSent = true
+            } else if connection.pointee.isInLoginPool {
+                sockets.postpone(connection)
             } else {
                 execute(connection)
             }
             return connection.pointee.countedBytes == 0 || !node.memory.areClientsOverLimit
+        }
+    }
+
+    /// Gives the clients that have not logged in their slice of the turn.
+    @inline(never)
+    private func serveStrangers() {
+        guard let start = sockets.strangers.beginSlice() else { return }
+        while let client = sockets.strangers.next(inSliceFrom: start) {
+            guard let connection = connections[client] else { continue }
+            connection.pointee.isPostponed = false
+            if scheduler.isClosing(connection) { continue }
+            if connection.pointee.handshake != nil {
+                sockets.shakeHands(connection)
+            } else if case .walk(let walk, let command) = connection.pointee.suspension {
+                continueWalk(walk, of: command, connection, inSliceOfStrangers: true)
+            } else if connection.pointee.isAwaitingSync {
+                connection.pointee.runsOnceSent = true
+            } else {
+                connection.pointee.strangerStage = .answered
+                execute(connection)
+                scheduler.continueReading(connection)
+            }
         }
     }
 

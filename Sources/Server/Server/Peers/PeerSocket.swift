@@ -47,6 +47,8 @@ final class PeerSocket {
     private var isEnding = false
     /// Accepted and not yet authenticated: one of `UnauthenticatedLinks`.
     var isUnauthenticated = false
+    /// It waits in the peer thread's `StrangerQueue`.
+    var isPostponed = false
     /// Not read until its output has shrunk.
     var isPaused = false
     /// Why the input has ended, once it has.

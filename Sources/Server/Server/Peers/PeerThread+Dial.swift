@@ -41,7 +41,7 @@ extension PeerThread where Machine: ~Copyable {
         dial.candidates = numbers ?? []
         dial.failure = "\(address.host) is still being resolved"
         let socket = PeerSocket(link: link, descriptor: -1, state: .dialling(dial), address: address.description)
-        sockets[link] = socket
+        add(socket)
         if numbers != nil { return connectNext(socket, dial) }
         dial.untilMilliseconds += Self.resolveMillisecondsMax
         socket.state = .dialling(dial)
@@ -87,7 +87,7 @@ extension PeerThread where Machine: ~Copyable {
     }
 
     func failDial(_ socket: PeerSocket, _ dial: PeerSocket.Dial) {
-        sockets[socket.link] = nil
+        remove(socket)
         socket.closeDescriptor()
         if case .link(let target) = dial.purpose { machine.dialFailed(target: target, reason: dial.failure, now) }
         needsTurn = true
@@ -241,7 +241,7 @@ extension PeerThread where Machine: ~Copyable {
                 continue
             }
             makeRoomForConnection()
-            sockets[link] = socket
+            add(socket)
             socket.isUnauthenticated = true
             socket.handshake = .awaitsFirstBytes
             unauthenticated.add(link, from: socket.address)

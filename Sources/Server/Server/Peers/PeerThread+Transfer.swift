@@ -17,13 +17,32 @@ extension PeerThread where Machine: ~Copyable {
 
     func receiveAll() {
         hasReceivedBulk = false
-        for socket in orderedSockets {
-            switch socket.state {
-            case .dialling: continue
-            case .open: receive(socket)
-            case .closing: continue
-            case .lingering: if socket.mayHaveInput { discardInput(socket) }
-            }
+        for socket in orderedSockets where !socket.isPostponed {
+            if socket.isUnauthenticated, socket.wantsReading { postpone(socket) } else { read(socket) }
+        }
+        if !strangers.isEmpty { serveStrangers() }
+    }
+
+    private func postpone(_ socket: PeerSocket) {
+        socket.isPostponed = true
+        strangers.add(socket.link, from: socket.address, stage: socket.handshake == .awaitsFirstBytes ? .new : .opening)
+    }
+
+    private func serveStrangers() {
+        if strangers.count > 2 * options.unauthenticatedMax { strangers.removeAll { [sockets] in sockets[$0] == nil } }
+        guard let start = strangers.beginSlice() else { return }
+        while let link = strangers.next(inSliceFrom: start) {
+            guard let socket = sockets[link] else { continue }
+            socket.isPostponed = false
+            read(socket)
+        }
+    }
+
+    private func read(_ socket: PeerSocket) {
+        switch socket.state {
+        case .dialling, .closing: break
+        case .open: receive(socket)
+        case .lingering: if socket.mayHaveInput { discardInput(socket) }
         }
     }
 
@@ -130,8 +149,7 @@ extension PeerThread where Machine: ~Copyable {
     }
 
     func forget(_ socket: PeerSocket) {
-        sockets[socket.link] = nil
-        if socket.isUnauthenticated { unauthenticated.remove(socket.link, from: socket.address) }
+        remove(socket)
         socket.closeDescriptor()
     }
 

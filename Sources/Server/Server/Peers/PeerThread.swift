@@ -26,12 +26,12 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     let serving: LogServing?
     let poller: Poller
     var machine: Machine
-    var sockets: [Int: PeerSocket] = [:] {
-        didSet { orderedSockets = sockets.values.sorted { $0.link < $1.link } }
-    }
+    private(set) var sockets: [Int: PeerSocket] = [:]
     /// The oldest first, so that a simulated run does not depend on hash values.
     private(set) var orderedSockets: [PeerSocket] = []
     var unauthenticated = UnauthenticatedLinks()
+    /// Those of `unauthenticated` that have input.
+    var strangers = StrangerQueue<Int>()
     /// Created for the first link that needs it.
     var tlsContext: TLSContext?
     var tunnels: Mailbox<TunnelThread.Message>?
@@ -134,13 +134,14 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         for socket in orderedSockets {
             if let deadline = socket.deadlineMilliseconds { wake = min(wake, deadline) }
         }
+        wake = min(wake, strangers.dueMilliseconds)
         if let deafUntilMilliseconds { wake = min(wake, deafUntilMilliseconds) }
         if case .closing(let until) = phase { wake = min(wake, until) }
         // A blocked socket wakes the thread when it drains, so the machine's pending output must not keep it spinning.
         if orderedSockets.contains(where: { $0.isLink && !$0.hasRoom }) {
             wake = max(wake, now.monotonicMilliseconds + (machine.isBatching ? 1 : Self.cloggedMilliseconds))
         }
-        let hasWork = needsTurn || orderedSockets.contains { $0.wantsReading }
+        let hasWork = needsTurn || orderedSockets.contains { $0.wantsReading && !$0.isPostponed }
         var timeout = hasWork ? 0 : max(wake - SystemClock.monotonicMilliseconds, 0)
         let isArmed = timeout > 0 && control.linkCount.load(ordering: .relaxed) > 0 && !machine.isBatching
         if isArmed, !control.notifier.arm(shared.node.backlog, seen: backlogSeen) { timeout = 0 }
@@ -239,7 +240,18 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     func detach(_ socket: PeerSocket) {
         poller.remove(socket.descriptor)
         control.linkCount.subtract(1, ordering: .relaxed)
+        remove(socket)
+    }
+
+    /// Links are numbered in ascending order, so the new socket is the last.
+    func add(_ socket: PeerSocket) {
+        sockets[socket.link] = socket
+        orderedSockets.append(socket)
+    }
+
+    func remove(_ socket: PeerSocket) {
         sockets[socket.link] = nil
+        if let index = orderedSockets.firstIndex(where: { $0 === socket }) { orderedSockets.remove(at: index) }
         if socket.isUnauthenticated { unauthenticated.remove(socket.link, from: socket.address) }
     }
 

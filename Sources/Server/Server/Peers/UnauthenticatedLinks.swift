@@ -6,7 +6,7 @@
 
 struct UnauthenticatedLinks {
     /// In the order of `add`, so oldest first.
-    private var linksByHost: [String: [Int]] = [:]
+    private var linksByHost: [Substring: [Int]] = [:]
     private(set) var count = 0
 
     mutating func add(_ link: Int, from address: String) {
@@ -30,7 +30,7 @@ struct UnauthenticatedLinks {
         linksByHost.values.max { ($0.count, $1[0]) < ($1.count, $0[0]) }?.first
     }
 
-    private static func host(of address: String) -> String {
-        String(address.prefix(upTo: address.lastIndex(of: ":") ?? address.endIndex))
+    static func host(of address: String) -> Substring {
+        address.prefix(upTo: address.lastIndex(of: ":") ?? address.endIndex)
     }
 }

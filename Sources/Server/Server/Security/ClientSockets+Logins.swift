@@ -1,7 +1,4 @@
-/// Runs TLS handshakes in the time that connected clients leave free, and limits the clients that have not logged in.
-///
-/// A handshake costs as much as fifty requests. When thousands of clients reconnect at once, the newest go first, because the
-/// oldest may have given up already.
+/// Runs TLS handshakes, and limits the clients that have not logged in.
 import A2Base
 import A2Commands
 import A2NodeState
@@ -16,29 +13,26 @@ enum HandshakeStage {
 }
 
 extension ClientSockets {
-    private static var handshakeMicrosecondsPerTurn: Int64 { 500 }
-
-    func shakeHands() {
-        let end = SystemClock.monotonicNanoseconds / 1000 + Self.handshakeMicrosecondsPerTurn
-        while SystemClock.monotonicNanoseconds / 1000 < end, let client = dueHandshakes.popLast() {
-            guard let connection = connections[client], connection.pointee.handshake != nil else { continue }
-            do throws(TLSFailure) { try advance(connection) } catch {
-                reportHandshake(error.description, connection)
-                giveUpHandshake(connection)
-            }
-        }
+    /// Puts off the work of a client that has not logged in until its turn in `strangers`.
+    @inline(never)
+    func postpone(_ connection: UnsafeMutablePointer<ClientConnection>) {
+        guard !exchange(&connection.pointee.isPostponed, with: true) else { return }
+        strangers.add(
+            connection.session.pointee.place, from: connection.pointee.address, stage: connection.pointee.strangerStage)
     }
 
-    private func giveUpHandshake(_ connection: UnsafeMutablePointer<ClientConnection>) {
-        dueHandshakes.removeAll { $0.slot == connection.slot }
-        scheduler.closeLater(connection)
+    func shakeHands(_ connection: UnsafeMutablePointer<ClientConnection>) {
+        do throws(TLSFailure) { try advance(connection) } catch {
+            reportHandshake(error.description, connection)
+            scheduler.closeLater(connection)
+        }
     }
 
     private func advance(_ connection: UnsafeMutablePointer<ClientConnection>) throws(TLSFailure) {
         let socket = connection.pointee.descriptor
         if connection.pointee.handshake == .awaitsFirstBytes {
             // A probe of the port, or a client that has given up.
-            if connection.pointee.peerHasClosed { return giveUpHandshake(connection) }
+            if connection.pointee.peerHasClosed { return scheduler.closeLater(connection) }
             guard let speaksTLS = TLSStream.beginsHandshake(socket) else { return }
             guard speaksTLS else {
                 // A close with unread input resets the connection, and the client may miss the error.
@@ -52,6 +46,7 @@ extension ClientSockets {
             connection.pointee.tls = try TLSStream(socket, context, .acceptor)
             if connection.pointee.clientProtocol is GRPCConnection { connection.pointee.tls?.negotiateHTTP2() }
             connection.pointee.handshake = .underWay
+            connection.pointee.strangerStage = .opening
         }
         guard let tls = connection.pointee.tls, case let result = tls.shakeHands(), result != Errno.wouldBlock else {
             return
@@ -94,6 +89,7 @@ extension ClientSockets {
     }
 
     func closeOverdueLogins() {
+        strangers.removeAll { [connections] in connections[$0] == nil }
         let oldestMilliseconds = steadyMilliseconds - limits.loginMillisecondsMax
         for connection in logins.findOverdue(startedBeforeMilliseconds: oldestMilliseconds) {
             if connection.pointee.handshake != nil {
