@@ -95,32 +95,54 @@ let modules: [Module] = [
     .tests("Data/CRDTTests", uses: ["CRDT", "TestSupport"], isOptimizedInTests: true),
     .tests("Data/KeyspaceTests", uses: ["Keyspace", "TestSupport"]),
     .tests("Data/StorageTests", uses: ["Simulator", "TestSupport", "CIntrinsics"]),
-    .tests("Data/TierTests", uses: ["Tier", "TestSupport"]),
+    .tests("Data/TierTests", uses: ["Tier", "TestSupport"], isInShortSuite: false),
     .tests("Node/CommandsTests", uses: ["AllCommands", "Replication", "Strong", "TestSupport"]),
     .tests("Cluster/ConsensusTests", uses: ["Simulator", "TestSupport"]),
     .tests("Cluster/ReplicationTests", uses: ["Simulator", "TestSupport"]),
-    .tests("Cluster/SimulatorTests", uses: ["Simulator", "TestSupport"]),
+    .tests("Cluster/SimulatorTests", uses: ["Simulator", "TestSupport"], isInShortSuite: false),
     .tests("Server/MigrationTests", uses: ["Migration", "TestSupport"]),
     .tests("Server/ServerTests", uses: ["Server", "TestSupport"]),
-    .tests("Server/WholeNodeTests", uses: ["Server", "Admin", "Bench", "Simulator", "TestSupport"]),
-    .tests("Tools/ClientTests", uses: ["Client", "TestSupport"]),
+    .tests(
+        "Server/WholeNodeTests", uses: ["Server", "Admin", "Bench", "Simulator", "TestSupport"], isInShortSuite: false),
+    .tests("Tools/ClientTests", uses: ["Client", "TestSupport"], isInShortSuite: false),
     .tests("Tools/DataToolsTests", uses: ["Admin", "TestSupport"]),
     .tests("Tools/BenchTests", uses: ["Bench", "TestSupport"]),
     .tests("Tools/ConsoleTests", uses: ["Console", "TestSupport"]),
     .tests("Tools/ManualTests", uses: ["Manual", "TestSupport"]),
     .tests(
         "EndToEndTests", uses: ["Manual", "Simulator", "TestSupport"],
-        excludes: ["IntendedDifferences.md", "Scripts", "Shims"]),
+        excludes: ["IntendedDifferences.md", "Scripts", "Shims"], isInShortSuite: false),
+    .tests("SmokeTests", uses: ["TestSupport"]),
     .tests("TidyTests", uses: ["Commands"]),
 ]
 
-/// `A2_TESTS=KeyspaceTests,CRDTTests swift test` builds these test targets alone: `--filter` builds all of them.
-let selectedTests = Context.environment["A2_TESTS"]?.split(separator: ",").map(String.init)
+/// Without A2_TESTS, `swift test` is the short suite. `A2_TESTS=all` selects every test, and
+/// `A2_TESTS=KeyspaceTests,CRDTTests` all tests of these targets, which are then the only ones that are built.
+let selectedTests = Context.environment["A2_TESTS"].flatMap { $0.isEmpty ? nil : $0.split(separator: ",") }
+
+/// The kinds of debug build, which A2_BUILD names. Changing it compiles all Swift modules again.
+enum DebugBuild: String {
+    /// Optimizes nothing, and compiles each module in one piece, which is fastest from scratch.
+    case plain = ""
+    /// For editing and for the debugger: compiles only changed files, and describes every variable.
+    case incremental
+    /// For .ci/full: optimizes the modules in which the simulations spend their time.
+    case optimized
+    /// Optimizes as a release does, and keeps the assertions.
+    case soak
+
+    static var chosen: DebugBuild {
+        guard let chosen = DebugBuild(rawValue: Context.environment["A2_BUILD"] ?? "") else {
+            fatalError("A2_BUILD must be incremental, optimized or soak")
+        }
+        return chosen
+    }
+}
 
 let package = Package(
     name: "a2",
     products: [.executable(name: "a2", targets: ["a2"]), .library(name: "A2Client", targets: ["A2Client"])],
-    targets: modules.map { $0.target(among: modules) }.filter { !$0.isTest || selectedTests?.contains($0.name) ?? true }
+    targets: modules.filter { $0.isBuilt(for: selectedTests) }.map { $0.target(among: modules) }
 )
 
 // MARK: From rows to targets
@@ -144,13 +166,13 @@ struct Module {
         case c(libraries: [String])
         case library(Heat)
         case executable
-        case tests(excluded: [String])
+        case tests(excluded: [String], isInShortSuite: Bool)
     }
 
     let path: String
     let kind: Kind
     let uses: [String]
-    /// The simulator and the differential tests spend their time here, so a debug build optimizes it too.
+    /// The simulator and the differential tests spend their time here, so `DebugBuild.optimized` includes it.
     var isOptimizedInTests = false
 
     static func c(_ path: String, _: Layer, uses: [String] = [], links: [String] = []) -> Module {
@@ -175,11 +197,18 @@ struct Module {
         Module(path: "Tests/" + path, kind: .library(.cold), uses: uses, isOptimizedInTests: true)
     }
 
-    static func tests(_ path: String, uses: [String], excludes: [String] = [], isOptimizedInTests: Bool = false)
-        -> Module
-    {
+    static func tests(
+        _ path: String, uses: [String], excludes: [String] = [], isOptimizedInTests: Bool = false,
+        isInShortSuite: Bool = true
+    ) -> Module {
         Module(
-            path: "Tests/" + path, kind: .tests(excluded: excludes), uses: uses, isOptimizedInTests: isOptimizedInTests)
+            path: "Tests/" + path, kind: .tests(excluded: excludes, isInShortSuite: isInShortSuite), uses: uses,
+            isOptimizedInTests: isOptimizedInTests)
+    }
+
+    func isBuilt(for selectedTests: [Substring]?) -> Bool {
+        guard case .tests(_, let isInShortSuite) = kind else { return true }
+        return selectedTests.map { $0 == ["all"] || $0.contains(name[...]) } ?? isInShortSuite
     }
 
     var name: String { String(path.split(separator: "/").last ?? "") }
@@ -200,7 +229,7 @@ struct Module {
             .target(name: "A2" + name, dependencies: dependencies, path: path, swiftSettings: settings(heat))
         case .executable:
             .executableTarget(name: name, dependencies: dependencies, path: path, swiftSettings: settings(.cold))
-        case .tests(let excluded):
+        case .tests(let excluded, _):
             .testTarget(
                 name: name, dependencies: dependencies, path: path, exclude: excluded, swiftSettings: settings(.cold))
         }
@@ -228,19 +257,18 @@ struct Module {
         }
     }
 
-    /// By default each module compiles in one piece, which is fastest from scratch. `A2_INCREMENTAL=1` is for editing
-    /// and for the debugger: it compiles only changed files, optimizes nothing and describes every variable.
-    /// `A2_OPTIMIZE_TESTS=1` is for soaks: it optimizes as a release does, and keeps the assertions.
     private func debugFlags(_ heat: Heat) -> [String] {
-        guard Context.environment["A2_INCREMENTAL"] == nil else { return [] }
         // Without threads the compiler writes one object file, and SwiftPM expects one for each source file.
         let wholeModule = [
             "-whole-module-optimization", "-disable-batch-mode", "-no-emit-module-separately-wmo", "-num-threads", "2",
         ]
+        let plain = Self.lineTablesOnly + wholeModule
         let assertions = ["-assert-config", "Debug"]
-        if Context.environment["A2_OPTIMIZE_TESTS"] != nil, heat == .hot || isOptimizedInTests {
-            return releaseFlags(.hot) + wholeModule + assertions + ["-O"]
+        return switch DebugBuild.chosen {
+        case .incremental: []
+        case .optimized where isOptimizedInTests: plain + ["-Osize"] + assertions
+        case .soak where heat == .hot || isOptimizedInTests: releaseFlags(.hot) + wholeModule + assertions + ["-O"]
+        case .plain, .optimized, .soak: plain
         }
-        return Self.lineTablesOnly + wholeModule + (isOptimizedInTests ? ["-Osize"] + assertions : [])
     }
 }

@@ -12,7 +12,9 @@ func spawn(
     _ program: String, _ arguments: [String], environment: [String: String], isSessionLeader: Bool = false,
     files: (inout posix_spawn_file_actions_t) -> Void
 ) throws -> pid_t {
-    if TestEnvironment.isQuick { throw TestSupportError("this test starts \(program): give it the trait .blocking") }
+    if TestEnvironment.isShortSuite, !TestLane.isInUse {
+        throw TestSupportError("this test starts \(program): give it the trait .blocking")
+    }
     var actions = posix_spawn_file_actions_t()
     posix_spawn_file_actions_init(&actions)
     defer { posix_spawn_file_actions_destroy(&actions) }
@@ -33,7 +35,8 @@ func spawn(
     posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | newSession))
     var merged = ProcessInfo.processInfo.environment
     // The server would warn of an unknown variable.
-    for name in ["A2_TEST_TIMES", "A2_BINARY"] + Search.variables { merged[name] = nil }
+    let own = ["A2_TESTS", "A2_BUILD", "A2_MUTATIONS", "A2_TEST_TIMES", "A2_SKIPPED_TESTS", "A2_BINARY"]
+    for name in own + Search.variables { merged[name] = nil }
     merged.merge(environment) { _, new in new }
     let environmentStrings = merged.map { "\($0.key)=\($0.value)" }.sorted()
     var argumentPointers: [UnsafeMutablePointer<CChar>?] = ([program] + arguments).map { strdup($0) } + [nil]

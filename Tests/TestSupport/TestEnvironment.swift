@@ -16,8 +16,11 @@ public enum TestEnvironment {
     /// Tests that take gigabytes or minutes run only when asked for.
     public static var runsSlowTests: Bool { variable("A2_SLOW_TESTS") != nil }
 
-    /// Set by `.ci/quick`, which skips the tests of every `TestLane`.
-    static var isQuick: Bool { variable("A2_QUICK") != nil }
+    /// The reruns without a rule of a2 test only the tests, so they are left to `.ci/nightly`.
+    public static var runsMutations: Bool { variable("A2_MUTATIONS") != nil }
+
+    /// A plain `swift test`. Package.swift reads the same variable.
+    static var isShortSuite: Bool { variable("A2_TESTS") == nil }
 
     /// `A2_SUBJECT=redis` points every end-to-end test at a second redis-server: the check of the tests themselves.
     public static var subject: ServerProcess.Kind { variable("A2_SUBJECT") == "redis" ? .redis : .a2 }

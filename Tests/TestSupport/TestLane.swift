@@ -1,17 +1,34 @@
-/// Traits for the tests that are too slow for Swift's cooperative thread pool, and for `.ci/quick`.
+/// Traits for the tests that are too slow for Swift's cooperative thread pool, and for the short suite.
 ///
 /// That pool has one thread per core, so on two cores two tests that wait for a server stop all others. A lane runs its
 /// tests on threads of its own. With A2_TEST_TIMES=FILE it appends the duration of each test case to that file.
+/// With A2_SKIPPED_TESTS=FILE it appends the tests that the short suite leaves out, which `.ci/run` runs afterwards.
 import Foundation
 import Testing
 
 public struct TestLane: SuiteTrait, TestTrait, TestScoping {
     fileprivate let threads: TestThreads
+    fileprivate var isInShortSuite = false
+
+    /// The calling test is in a lane.
+    @TaskLocal static var isInUse = false
+
+    private static let adviceAtExit: Void = {
+        atexit {
+            fputs(
+                "\nThis was the short suite. The full suite adds the simulations and most tests of real processes: run "
+                    + ".ci/run, or for one test .ci/full --filter NAME\n", fdopen(STDERR_FILENO, "w"))
+        }
+    }()
 
     public var isRecursive: Bool { true }
 
     public func prepare(for test: Test) async throws {
-        try await ConditionTrait.disabled(if: TestEnvironment.isQuick, "A2_QUICK is set").prepare(for: test)
+        guard TestEnvironment.isShortSuite else { return }
+        Self.adviceAtExit
+        if isInShortSuite { return }
+        Self.append(Self.name(of: test), toFileIn: "A2_SKIPPED_TESTS")
+        try await ConditionTrait.disabled("it is in the full suite").prepare(for: test)
     }
 
     /// Suites move to the lane too. A serialized one would otherwise queue for the cooperative pool after each test.
@@ -23,16 +40,25 @@ public struct TestLane: SuiteTrait, TestTrait, TestScoping {
         try await withTaskExecutorPreference(threads) {
             if testCase == nil { return try await function() }
             let start = ContinuousClock.now
-            defer { Self.record(test, seconds: start.duration(to: .now) / .seconds(1)) }
-            try await PortReservations.$current.withValue(PortReservations()) { try await function() }
+            // Swift Testing's own durations include the time that a test has waited for a thread.
+            defer {
+                Self.append(
+                    "\(start.duration(to: .now) / .seconds(1)) \(Self.name(of: test))", toFileIn: "A2_TEST_TIMES")
+            }
+            try await Self.$isInUse.withValue(true) {
+                try await PortReservations.$current.withValue(PortReservations()) { try await function() }
+            }
         }
     }
 
-    /// Swift Testing's own durations include the time that a test has waited for a thread.
-    private static func record(_ test: Test, seconds: Double) {
-        guard let path = TestEnvironment.variable("A2_TEST_TIMES"), let file = fopen(path, "ae") else { return }
+    private static func name(of test: Test) -> String {
+        "\(test.id.moduleName).\(test.id.nameComponents.joined(separator: "/"))"
+    }
+
+    private static func append(_ line: String, toFileIn variable: String) {
+        guard let path = TestEnvironment.variable(variable), let file = fopen(path, "ae") else { return }
         defer { fclose(file) }
-        fputs("\(seconds) \(test.id.moduleName).\(test.id.nameComponents.joined(separator: "/"))\n", file)
+        fputs(line + "\n", file)
     }
 }
 
@@ -42,6 +68,14 @@ extension Trait where Self == TestLane {
 
     /// For tests that compute for long, such as those that run many seeds.
     public static var longRunning: TestLane { TestLane(threads: .longRunning) }
+
+    /// As `blocking`, for the few such tests that are in the short suite.
+    public static var smoke: TestLane { TestLane(threads: .blocking, isInShortSuite: true) }
+}
+
+extension Trait where Self == ConditionTrait {
+    /// For a search that has to find a fault which was put into a2 on purpose.
+    public static var mutation: Self { .enabled(if: TestEnvironment.runsMutations, "it needs A2_MUTATIONS=1") }
 }
 
 private final class TestThreads: TaskExecutor, @unchecked Sendable {

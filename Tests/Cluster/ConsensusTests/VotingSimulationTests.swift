@@ -35,7 +35,7 @@ import Testing
         #expect(replies[0] == replies[1])
     }
 
-    @Test("Without any one rule, a check of safety fails", arguments: VotingMutation.allCases)
+    @Test("Without any one rule, a check of safety fails", .mutation, arguments: VotingMutation.allCases)
     func mutation(_ mutation: VotingMutation) throws {
         let seed = try #require(
             (UInt64(0)..<3000).first { seed in

@@ -60,7 +60,7 @@
             if !isMutated { #expect(scenario.rest() == []) }
         }
 
-        @Test("A rule left out is caught", arguments: rules.indices)
+        @Test("A rule left out is caught", .mutation, arguments: rules.indices)
         func caught(index: Int) {
             let rule = Self.rules[index]
             if let wanted = getenv("A2_SIM_PROFILE"), String(cString: wanted) != "\(rule.profile)" { return }

@@ -65,7 +65,7 @@ import Testing
         let test = isSpread ? "spread" : "agreement"
         // A comment would describe the case with a leading dot.
         let name = String(describing: profile)
-        return "replay: A2_SIM_PROFILE=\(name) A2_SEED=\(seed) swift test --filter ClusterTests/\(test)"
+        return "replay: A2_SIM_PROFILE=\(name) A2_SEED=\(seed) .ci/full --filter ClusterTests/\(test)"
     }
 
     private func run(_ profile: ClusterPlan.Profile, seed: UInt64, isSpread: Bool = false) -> Cluster {

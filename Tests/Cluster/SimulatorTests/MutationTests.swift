@@ -18,7 +18,7 @@
             ("history is forgotten at the lowest announced cut", .settlesAtOwnCut),
         ]
 
-        @Test("A rule left out is caught", arguments: rules.indices)
+        @Test("A rule left out is caught", .mutation, arguments: rules.indices)
         func caught(index: Int) {
             let rule = Self.rules[index]
             for seed: UInt64 in 0..<600 {

@@ -13,7 +13,7 @@ import Testing
     static let seedsPerBatch = UInt64(Search.runs ?? 480) / batches
 
     static func replay(_ seed: UInt64, _ members: Int) -> Comment {
-        "replay: A2_SEED=\(seed) swift test --filter 'SimulationTests/.*\(members)'"
+        "replay: A2_SEED=\(seed) .ci/full --filter 'SimulationTests/.*\(members)'"
     }
 
     @Test("Nodes agree, and each is one Redis to its clients", arguments: 0..<batches, [1, 2, 3, 4])

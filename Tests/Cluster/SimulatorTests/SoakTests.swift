@@ -25,7 +25,7 @@ import Testing
             world.run()
             guard let failure = world.failures.first ?? world.stall else { return }
             failed += 1
-            Issue.record("\(layout): \(failure); replay: A2_SEED=\(seed) swift test --filter \(suite)/clean")
+            Issue.record("\(layout): \(failure); replay: A2_SEED=\(seed) .ci/full --filter \(suite)/clean")
         }
         for layout in VotingPlan.Layout.allCases {
             for seed in (0..<4).map({ base &* 4 &+ $0 }) {
@@ -48,7 +48,7 @@ import Testing
         #endif
         runs.removeAll(where: \.failures.isEmpty)
         for (suite, failures) in runs {
-            Issue.record("\(failures.prefix(3)); replay: A2_SEED=\(seed) swift test --filter \(suite)")
+            Issue.record("\(failures.prefix(3)); replay: A2_SEED=\(seed) .ci/full --filter \(suite)")
         }
         return runs.count
     }
@@ -89,7 +89,7 @@ import Testing
             if !replacing.failures.isEmpty {
                 failed += 1
                 Issue.record("replaced values, seed \(seed): \(replacing.failures.prefix(5).joined(separator: "\n"))")
-                Issue.record("replay: A2_SEED=\(seed) swift test --filter ReplacedValueTests")
+                Issue.record("replay: A2_SEED=\(seed) .ci/full --filter ReplacedValueTests")
             }
             for members in 1...4 {
                 var simulation = Simulation(seed: seed, plan: SimulationPlan(members: members))

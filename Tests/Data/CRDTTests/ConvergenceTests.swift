@@ -266,7 +266,7 @@ struct Schedule {
 
     /// Each rule left out must be seen to diverge, or the tests above prove nothing about it. Rules that chance
     /// seldom needs are in RuleTests.
-    @Test("A rule left out is caught", arguments: mutations.map(\.name))
+    @Test("A rule left out is caught", .mutation, arguments: mutations.map(\.name))
     func leftOutRule(name: String) throws {
         let faults = try #require(mutations.first { $0.name == name }).faults
         for seed: UInt64 in 0..<500 {

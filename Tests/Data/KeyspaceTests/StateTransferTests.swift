@@ -93,7 +93,7 @@ import Testing
             #expect(nodes[3].shown("k") == (hasRule ? "nil until -" : "'v' until -"))
         }
 
-        @Test("A rule left out is caught", arguments: rules.indices)
+        @Test("A rule left out is caught", .mutation, arguments: rules.indices)
         func leftOutRule(index: Int) {
             let rule = Self.rules[index]
             var plan = FleetPlan()

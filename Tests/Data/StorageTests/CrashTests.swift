@@ -50,7 +50,7 @@ struct CrashTests {
     }
 
     @Test(
-        "Rules left out are noticed",
+        "Rules left out are noticed", .longRunning, .mutation,
         arguments: ["a stale tail is kept", "syncs do nothing"])
     func mutations(_ rule: String) {
         let found = (0..<2000).contains {

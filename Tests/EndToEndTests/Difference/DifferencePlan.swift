@@ -73,7 +73,7 @@ struct Finding: CustomStringConvertible {
             lines.append("  it did not happen again when played from the start of its segment")
         }
         if repeats > 0 { lines.append("  seen \(repeats) more times") }
-        lines.append("  again: A2_SEED=\(seed) swift test --filter RandomCommands")
+        lines.append("  again: A2_SEED=\(seed) .ci/full --filter RandomCommands")
         return lines.joined(separator: "\n")
     }
 }

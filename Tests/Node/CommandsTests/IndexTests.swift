@@ -3,6 +3,7 @@ import A2Base
 import A2Execution
 import A2Keyspace
 import A2NodeState
+import A2TestSupport
 import Foundation
 import Synchronization
 import Testing

@@ -7,6 +7,7 @@ import A2Keyspace
 import A2NodeState
 import A2Options
 import A2RESP
+import A2TestSupport
 
 /// There is one thread, so nothing is locked. A test sets how long commands seem to take.
 final class TickingLending: PartitionLocking, @unchecked Sendable {

@@ -47,10 +47,10 @@ import Testing
         for seed in Search.seeds(count: 1) { #expect(scenario.run(seed: seed).failure == nil, "A2_SEED=\(seed)") }
     }
 
-    @Test("Random scenarios keep the guarantees")
-    func random() {
-        if Search.seed != nil { endProcessOnHang() }
-        for seed in Search.seeds(count: 3) { _ = Self.runRandomScenario(seed: seed) }
+    @Test("Random scenarios keep the guarantees", arguments: Search.seeds(count: 12))
+    func random(seed: UInt64) {
+        if Search.seed != nil, Search.runs == nil { endProcessOnHang() }
+        _ = Self.runRandomScenario(seed: seed)
     }
 
     /// Faults of earlier releases. A2_SIM_MUTATION puts one back, to show how soon random scenarios find it.
@@ -73,7 +73,7 @@ import Testing
         let scenario = Scenario(randomFrom: seed)
         let outcome = scenario.run(seed: seed, mutations: mutations)
         if let failure = outcome.failure {
-            let replay = "A2_SEED=\(seed) swift test --filter ScenarioTests/"
+            let replay = "A2_SEED=\(seed) .ci/full --filter ScenarioTests/"
             Issue.record("\(failure)\n\(scenario)\nreplay: \(replay)random\nreduce: \(replay)shrink")
         }
         return outcome

@@ -3,7 +3,7 @@ import A2OS
 import A2TestSupport
 import Testing
 
-@Suite struct HostileTextTests {
+@Suite(.blocking) struct HostileTextTests {
     /// Sets the window title, first with ESC and then with the C1 controls.
     private static let title = "\u{1B}]0;x\u{7}\u{9D}0;x\u{9C}"
 

@@ -84,7 +84,7 @@ private final class RequestCounter: Sendable {
     }
 }
 
-@Suite struct ViewRecoveryTests {
+@Suite(.blocking) struct ViewRecoveryTests {
     private let limits = ClusterLimits(
         connectMilliseconds: 60_000, silenceMilliseconds: 60_000, digestMilliseconds: 60_000)
 

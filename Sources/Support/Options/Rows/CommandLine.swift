@@ -5,7 +5,7 @@
 /// - Define a `Subcommand` with flags, examples and `manual` in a file beside the tool, and list it in
 ///   `Subcommand.all`. `isHidden: true` hides an unfinished subcommand or verb.
 /// - Add a case for its name to Sources/a2/main.swift, and remove `isHidden`.
-/// - Run `A2_REWRITE=1 swift test --filter CommandLine` to write completions and pages.
+/// - Run `A2_REWRITE=1 .ci/full --filter CommandLine` to write completions and pages.
 ///
 /// The tool reads `arguments.verb?.name`, `arguments.operands`, `arguments.has("json")`, `arguments.value("uri")`,
 /// `try arguments.integer("port", in: 1...65535) ?? 6379`; a UsageError it throws or passes on ends as

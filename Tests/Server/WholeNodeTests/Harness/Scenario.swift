@@ -175,13 +175,14 @@ func simulate(
     }
 }
 
-/// Also runs `body` with a mutation, under which a check must fail with a text that contains `symptom`. The seeds
-/// decide only the races that a scenario cannot direct, such as which unsynced writes survive a loss of power.
+/// With A2_MUTATIONS, also runs `body` with a mutation, under which a check must fail with a text that contains
+/// `symptom`. The seeds decide only the races that a scenario cannot direct, such as which unsynced writes survive a loss of power.
 func simulate<Rules: OptionSet>(
     _ layout: Layout, mutation: Rules, symptom: String, sourceLocation: SourceLocation = #_sourceLocation,
     _ body: @escaping (SimulatedCluster) -> Void
 ) where Rules.RawValue: BinaryInteger {
     simulate(layout, sourceLocation: sourceLocation, body)
+    guard TestEnvironment.runsMutations else { return }
     var failure: String?
     for seed: UInt64 in 0..<8 where failure == nil {
         failure = SimulatedCluster.run(layout, seed: seed, mutations: Mutations().adding(mutation), body).failure
