@@ -48,6 +48,13 @@ import Testing
             cluster.ask(cluster[2], "A2.KEYSPACE OWNER s 2")
             for node in cluster.nodes { cluster.ask(node, "SET s:lock \(node.id)") }
             cluster.expect("GET s:lock", at: 1, gives: "3")
+            // Only one of the two links that were dialled under the other's name breaks.
+            cluster.network.resetConnections(between: 1, and: 2)
+            cluster.ask(cluster[1], "SET after 1")
+            cluster.ask(cluster[1], "SET s:lock after")
+            cluster.awaitEqualData(milliseconds: 20_000)
+            cluster.wait { cluster.figure("a2_peers_up", at: 1) == 2 ? nil : "a link stays down" }
+            cluster.wait { cluster.figure("a2_peers_tunnelled", at: 1) == 0 ? nil : "a link stays tunnelled" }
         }
     }
 
