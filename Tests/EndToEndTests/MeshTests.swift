@@ -52,6 +52,16 @@ extension EndToEnd {
             }
         }
 
+        @Test("Only a client on its own machine can make a waiting node found a cluster")
+        func initializeFromOutside() throws {
+            let outside = try #require(
+                ServerProcess.outsideAddress(), "this test needs a network interface besides the loopback")
+            let settings = [("peer", "127.0.0.1:\(try ServerProcess.freePort())"), ("protected-mode", "no")]
+            let server = try ServerProcess.start(.a2, .init(settings: settings, bindAddress: outside))
+            #expect(try RESPClient(port: server.port, host: outside).errorCode("A2.INIT") == "NOPERM")
+            #expect(try server.connect().call("A2.INIT") == .ok)
+        }
+
         @Test("A node waits for a missing peer until a2 cluster init, and later nodes get their ids from it")
         func initialize() throws {
             let ports = try (0..<2).map { _ in try ServerProcess.freePort() }

@@ -78,7 +78,7 @@ extension Subcommand {
         examples: [
             ("a2 cluster init --region eu", "set up and start the first node"),
             ("a2 cluster init --region eu --from today.a2s", "restore a backup as a new cluster"),
-            ("a2 cluster init --node eu:6379", "let a waiting node start without its missing peers"),
+            ("a2 cluster init --node localhost", "let a waiting node start without its missing peers"),
         ])
 
     private static let clusterStatus = Subcommand(
