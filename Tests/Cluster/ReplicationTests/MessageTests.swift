@@ -1,6 +1,7 @@
 /// Messages as bytes: what is written reads back, and whatever else arrives ends in a failure, never in a trap.
 import A2Base
 import A2Simulator
+import A2TestSupport
 import Testing
 
 @testable import A2PeerWire
@@ -68,7 +69,9 @@ extension MessageMaker {
 }
 
 @Suite struct MessageTests {
-    @Test("Every message reads back as it was written, whatever follows it", arguments: MessageKind.allCases)
+    @Test(
+        "Every message reads back as it was written, whatever follows it", .longRunning, arguments: MessageKind.allCases
+    )
     func roundTrip(_ kind: MessageKind) throws {
         var maker = MessageMaker(random: SeededRandom(seed: 1))
         for _ in 0..<300 {
@@ -103,7 +106,7 @@ extension MessageMaker {
         }
     }
 
-    @Test("Damage under a right checksum ends in a message or a failure", arguments: 1...8)
+    @Test("Damage under a right checksum ends in a message or a failure", .longRunning, arguments: 1...8)
     func fuzz(_ seed: Int) throws {
         var maker = MessageMaker(random: SeededRandom(seed: UInt64(seed)))
         var taken = 0

@@ -1,5 +1,6 @@
 /// Records as bytes: every delta survives the trip, and no bytes do harm.
 import A2Base
+import A2TestSupport
 import Testing
 
 @testable import A2CRDT
@@ -147,7 +148,7 @@ private struct Generator {
         #expect(!packs([range], [.overwriteBits(offset: Limits.valueBytesMax, pairs: [1, 1])]))
     }
 
-    @Test("Hostile bytes are refused or mean what they say, and merging them does no harm")
+    @Test("Hostile bytes are refused or mean what they say, and merging them does no harm", .longRunning)
     func fuzz() {
         var generator = Generator(random: SeededRandom(seed: 12))
         var accepted = 0

@@ -1,6 +1,7 @@
 /// The order of lists and sorted sets, against a sorted array.
 import A2Base
 import A2CRDT
+import A2TestSupport
 import Testing
 
 @testable import A2Keyspace
@@ -31,7 +32,7 @@ import Testing
         #expect(bytes < 40_000)
     }
 
-    @Test("A tree is a sorted array that counts", arguments: [1, 5, 60, 700, 9000])
+    @Test("A tree is a sorted array that counts", .longRunning, arguments: [1, 5, 60, 700, 9000])
     func sorted(countMax: Int) {
         for seed in 0..<6 as Range<UInt64> {
             var random = SeededRandom(seed: seed &* 1000 + UInt64(countMax))

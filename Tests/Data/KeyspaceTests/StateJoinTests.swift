@@ -1,6 +1,7 @@
 /// Single cases of joining states, and what damaged bytes do.
 import A2Base
 import A2CRDT
+import A2TestSupport
 import Testing
 
 @testable import A2Keyspace
@@ -470,7 +471,7 @@ private let start = PartitionBench.start
 
     // MARK: bytes
 
-    @Test("Damaged bytes are refused or joined, and never trap", arguments: 0..<6)
+    @Test("Damaged bytes are refused or joined, and never trap", .longRunning, arguments: 0..<6)
     func damage(seed: UInt64) {
         var fleet = Fleet(seed: seed)
         for _ in 0..<60 {

@@ -1,6 +1,7 @@
 /// The guarantee that SCAN needs: a walk by positions in hash space shows every key that is there all the time once,
 /// however the table grows, shrinks and moves in between.
 import A2Base
+import A2TestSupport
 import Testing
 
 @testable import A2Keyspace
@@ -91,7 +92,9 @@ private struct Bench: ~Copyable {
         return (missing.count, repeated.count, resizes)
     }
 
-    @Test("No lasting key is missed, and none shown twice, while the table changes its size", arguments: 1...60)
+    @Test(
+        "No lasting key is missed, and none shown twice, while the table changes its size", .longRunning,
+        arguments: 1...60)
     func resizing(_ seed: Int) {
         let result = walk(seed: UInt64(seed))
         #expect(result.missing == 0, "seed \(seed)")

@@ -129,7 +129,7 @@ import Testing
         }
     }
 
-    @Test("Extreme arguments, payloads and peer data stop no node")
+    @Test("Extreme arguments, payloads and peer data stop no node", .longRunning)
     func contents() throws {
         let first = Search.fuzzerSeed()
         let deadline = Deadline(seconds: Search.seconds ?? 0)

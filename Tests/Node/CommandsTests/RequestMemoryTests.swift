@@ -1,6 +1,7 @@
 /// A small request cannot take much memory: not for its reply, its values, or in a transaction or a script.
 import A2Base
 import A2Options
+import A2TestSupport
 import Testing
 
 @testable import A2Commands
@@ -55,7 +56,7 @@ import Testing
         #expect(harness("SCARD", "set") == ":1")
     }
 
-    @Test("A transaction whose reply overflows still makes all its writes", arguments: Bound.allCases)
+    @Test("A transaction whose reply overflows still makes all its writes", .longRunning, arguments: Bound.allCases)
     func transactionReplies(bound: Bound) {
         let harness = node(bound)
         let reads = [

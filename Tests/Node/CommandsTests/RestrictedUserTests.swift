@@ -2,6 +2,7 @@
 import A2Base
 import A2Keyspace
 import A2Options
+import A2TestSupport
 import Testing
 
 @testable import A2AdminCommands
@@ -98,14 +99,14 @@ import Testing
     }
 
     @Test(
-        "No row shows a restricted user a foreign key, value or password hash",
+        "No row shows a restricted user a foreign key, value or password hash", .longRunning,
         arguments: ["~app:* +@read", "~app:* +@all -@admin", "~app:* +a2.export +a2.digest +a2.hot +a2.events"])
     func everyRow(rules: String) {
         addUser(rules)
         #expect(leakingRows(user: "restricted", rows: CallMaker.rows, secrets: [Self.secret, Self.passwordHash]) == [])
     }
 
-    @Test("A user that may read all keys sees no password hash without @admin")
+    @Test("A user that may read all keys sees no password hash without @admin", .longRunning)
     func allKeys() {
         addUser("~* +@all -@admin +@read")
         #expect(leakingRows(user: "restricted", rows: CallMaker.rows, secrets: [Self.passwordHash]) == [])

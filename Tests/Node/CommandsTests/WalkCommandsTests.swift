@@ -1,5 +1,6 @@
 /// KEYS, SCAN, RANDOMKEY, DBSIZE and the flushes, also while keys come and go between their slices.
 import A2Base
+import A2TestSupport
 import Testing
 
 @testable import A2Commands
@@ -119,7 +120,8 @@ import Testing
     }
 
     /// All keys in one slot, so that its tables grow large and the cursor stays in one partition.
-    @Test("Keys that are there all the time are returned once while others come and go", arguments: 1...12)
+    @Test(
+        "Keys that are there all the time are returned once while others come and go", .longRunning, arguments: 1...12)
     func scanWhileResizing(_ seed: Int) {
         var random = SeededRandom(seed: UInt64(seed))
         let lasting = [3, 50, 700][seed % 3]
@@ -157,7 +159,7 @@ import Testing
         #expect(Set(NodeHarness.names(reply, skipping: 1)).isSuperset(of: (0..<1000).map { "k\($0)" }))
     }
 
-    @Test("Every key has about the same chance")
+    @Test("Every key has about the same chance", .longRunning)
     func randomKeys() {
         #expect(redis("RANDOMKEY") == "$-1")
         fill(20)

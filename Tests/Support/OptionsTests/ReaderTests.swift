@@ -1,5 +1,6 @@
 /// The readers of TOML and JSON.
 import A2Base
+import A2TestSupport
 import Testing
 
 @testable import A2Options
@@ -105,7 +106,9 @@ import Testing
         #expect(error?.description == expected)
     }
 
-    @Test("No text ends the process: mutilated documents either read or are refused", arguments: [1, 2, 3] as [UInt64])
+    @Test(
+        "No text ends the process: mutilated documents either read or are refused", .longRunning,
+        arguments: [1, 2, 3] as [UInt64])
     func fuzz(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         let seeds = [
