@@ -53,7 +53,7 @@ struct CrashTests {
         "Rules left out are noticed", .longRunning, .mutation,
         arguments: ["a stale tail is kept", "syncs do nothing"])
     func mutations(_ rule: String) {
-        let found = (0..<2000).contains {
+        let found = (0..<20_000).contains {
             Self.failure(
                 seed: UInt64($0), faults: rule == "a stale tail is kept" ? .tailKept : [],
                 syncLies: rule == "syncs do nothing") != nil
