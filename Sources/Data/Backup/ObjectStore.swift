@@ -55,7 +55,7 @@ extension BackupLocation {
 }
 
 /// The root is never created, because a missing one may be a volume that is not mounted. Below it, only folders and
-/// regular files count: whoever can write there could plant a link to the node's own files.
+/// regular files count: a user who can write there could plant a link to the node's own files.
 private struct DirectoryStore: ObjectStore {
     let root: String
 

@@ -7,7 +7,7 @@ public struct SystemDisk: Disk, Sendable {
     /// A2.DEBUG HANG: no sync of this process ends before this monotonic time.
     public static let hangEndMilliseconds = Atomic<Int64>(0)
 
-    /// What happens at the limit of open files.
+    /// The behaviour at the limit of open files.
     private enum DescriptorPolicy {
         case fails
         case awaits

@@ -18,7 +18,7 @@ public struct PersistenceReport: Sendable {
     public var lastSyncMicroseconds: Int64 = 0
     public var slowestSyncMicroseconds: Int64 = 0
     public var syncDurations = DurationHistogram()
-    /// What the log lacks for its next segment.
+    /// The resource that the log lacks for its next segment.
     public var shortage: Shortage?
     public var diskIsFull: Bool { shortage == .space }
     /// See `SnapshotSchedule.Decision.isDiskPressed`.

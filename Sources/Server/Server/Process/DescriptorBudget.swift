@@ -9,7 +9,7 @@ import A2OS
 struct DescriptorBudget {
     /// For the threads and the listeners: 32, as in Redis, and two for each loop.
     private let fixedCount: Int
-    /// What the node needs in the largest cluster.
+    /// The descriptors that the node needs in the largest cluster.
     private let shareMax: Int
 
     private static let shareMin = 64
