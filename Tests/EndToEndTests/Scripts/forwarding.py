@@ -339,8 +339,11 @@ def regional_quorum():
     until(lambda: client(f"SET {key} 1") == b"OK")
     until(lambda: distant.call(f"GET {key}") == b"1")
     home.process.kill()
+    home.process.wait()
     until(lambda: first.call(f"GET {key}") == b"1")
-    assert [reply[:8] for reply in pipeline(client, f"GET {key}", f"SET {key} 2")] == ["NOQUORUM"] * 2
+    # Each loop notices the loss by itself. A read is then sent again, while a write on the dying link would be UNCERTAIN.
+    replies = [client(f"GET {key}"), *pipeline(client, f"GET {key}", f"SET {key} 2")]
+    assert [reply[:8] for reply in replies] == ["NOQUORUM"] * 3, replies
     assert distant.call(f"GET {key}") == b"1"
 
 
