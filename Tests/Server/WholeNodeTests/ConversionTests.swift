@@ -249,11 +249,20 @@ extension SimulatedCluster {
 
     @Test("A member that dies in the freeze holds the clients for PAUSE only") func deadMember() {
         simulate(regions, mutation: StrongFaults.pausesWithoutLimit, symptom: "increment") { cluster in
-            // The node must die before it reports that it has frozen, which it does after a sync.
-            cluster[3].machine.syncMicroseconds = 20_000
+            // The node must die before it reports that it has frozen.
+            var isFrozen = false
+            cluster.onProbe = { node, name in
+                guard node.id == 3, name == "a conversion has frozen a member" else { return }
+                isFrozen = true
+                node.process?.setPaused(true)
+                node.process?.sleep(microseconds: 0)
+            }
             cluster.counting(at: 2) {
-                let join = cluster.adoptUntilFrozen(
-                    at: 3, giving: "ERR nothing was changed, because node 3 was not ready")
+                let join = cluster.concurrently {
+                    cluster.expect(
+                        adopt + " FORCE", at: 1, gives: "ERR nothing was changed, because node 3 was not ready")
+                }
+                cluster.wait { isFrozen ? nil : "node 3 does not freeze" }
                 cluster[3].process?.kill()
                 join()
             }
