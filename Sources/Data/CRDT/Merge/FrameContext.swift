@@ -120,6 +120,8 @@ public struct Faults: OptionSet, Sendable {
     public static let noFoldForPatch = Faults(rawValue: 64)
     public static let severalRecords = Faults(rawValue: 128)
     public static let ignoresCut = Faults(rawValue: 256)
+    /// A frame does not wait for the receiver's own writes up to its cut.
+    public static let assumesOwnWrites = Faults(rawValue: 1 << 31)
     public static let settlesAtOwnCut = Faults(rawValue: 512)
     /// A state join advances the version vector before it merges the keys.
     public static let joinRaisesEarly = Faults(rawValue: 1024)

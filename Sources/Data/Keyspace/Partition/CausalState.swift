@@ -209,10 +209,13 @@ public struct CausalState: ~Copyable {
     public mutating func raiseCut(to cut: Stamp) { self.cut = max(self.cut, cut) }
 
     /// Whether the writes of `known`'s replica have been applied here up to `known` or `cut`, whichever is lower.
+    ///
+    /// This replica is no exception: a node on an older copy of its directory lacks own writes that its peers have settled.
     @inline(__always)
     private func holds(_ known: Stamp, upTo cut: Stamp) -> Bool {
         let replica = known.replica
-        return replica == self.replica || receiver.versions[replica] >= min(known, cut) || fences[replica] >= cut
+        return latestStamp(of: replica) >= min(known, cut) || fences[replica] >= cut
+            || replica == self.replica && faults.contains(.assumesOwnWrites)
     }
 
     /// Whether this partition has everything that a frame's cut declares stable: the author's dependencies up to the
