@@ -51,6 +51,10 @@ public struct ConsensusFaults: OptionSet, Sendable {
     /// A follower commits beyond what it has matched with the owner.
     public static let commitsUnmatched = ConsensusFaults(rawValue: 1 << 8)
     public static let changesVotersAtOnce = ConsensusFaults(rawValue: 1 << 9)
+    /// The successor of a voter counts as ready before it votes.
+    public static let skipsRegaining = ConsensusFaults(rawValue: 1 << 24)
+    /// A new voter has to have the commit of the last tick, however distant it is.
+    public static let ignoresRoundTrip = ConsensusFaults(rawValue: 1 << 25)
     /// The joint configuration ends before it is committed.
     public static let leavesJointEarly = ConsensusFaults(rawValue: 1 << 10)
     /// The candidate evaluates Q1 with the voters of its own log.

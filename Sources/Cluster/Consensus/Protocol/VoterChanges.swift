@@ -16,8 +16,11 @@ final class VoterChanges {
     private(set) var isSettled = false
     /// The operator's voters that are not in the log yet. The requesting node repeats them until they are.
     private var request: (namedNodes: [UInt8]?, untilMilliseconds: Int64)?
-    /// The commit index at the previous tick. A node that has reached it is keeping up.
-    private(set) var earlierCommit = Int.max
+    /// The commit index at the last ticks, the oldest first.
+    private var earlierCommits: [(milliseconds: Int64, index: Int)] = []
+
+    /// They span more than the longest round trip.
+    private static let earlierCommitsMax = 16
 
     init(_ log: VoterLog, _ ownership: Ownership) {
         self.log = log
@@ -107,7 +110,7 @@ final class VoterChanges {
 
     /// `dominantRegion` sends most of the requests.
     func tick(dominantRegion: String?) {
-        defer { earlierCommit = log.commit }
+        defer { earlierCommits = earlierCommits.suffix(Self.earlierCommitsMax - 1) + [(context.now, log.commit)] }
         if let until = request?.untilMilliseconds, context.now > until { request = nil }
         if let (from, to) = move, !isPresent(to) || !log.configuration.voters.contains(where: { $0.node == from }) {
             move = nil
@@ -203,9 +206,15 @@ final class VoterChanges {
         return true
     }
 
+    /// Whether the node has acknowledged what was committed a round trip ago. If the nearer voters commit without it,
+    /// it can never show more under steady writes.
     func isKeepingUp(_ voter: Voter) -> Bool {
-        voter.id == log.id
-            || ownership.isResponsive(voter) && (ownership.follower(of: voter)?.matched ?? 0) >= earlierCommit
+        if voter.id == log.id { return true }
+        let roundTrip = context.faults.contains(.ignoresRoundTrip) ? 0 : context.roundTripMilliseconds(voter.node)
+        let sentMilliseconds = context.now - roundTrip
+        guard let awaited = earlierCommits.last(where: { $0.milliseconds <= sentMilliseconds }) ?? earlierCommits.first
+        else { return false }
+        return ownership.isResponsive(voter) && (ownership.follower(of: voter)?.matched ?? 0) >= awaited.index
     }
 
     private func append(_ configuration: Configuration) {
