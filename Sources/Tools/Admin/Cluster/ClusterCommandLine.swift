@@ -111,10 +111,15 @@ extension Subcommand {
 
     private static let clusterReplace = Subcommand(
         "replace", "Print the command that sets up the successor of a lost node.", operands: "NAME", operandsMin: 1,
-        operandsMax: 1, flags: [expires, SharedFlags.json, SharedFlags.quiet],
+        operandsMax: 1,
+        flags: [
+            expires, CommandFlag("force", "Replace the node although a strong keyspace has no quorum without it."),
+            SharedFlags.json, SharedFlags.quiet,
+        ],
         description:
             "Run it on the machine of another member. The new node gets the name, id and region of the old one, "
-            + "and may have another address. It refuses while the old node answers clients or peers.",
+            + "and may have another address. It refuses while the old node answers clients or peers, "
+            + "and if a strong keyspace needs its vote for a quorum.",
         examples: [("a2 cluster replace ap", "invite a new machine to take the place of ap")])
 
     private static let clusterRemove = Subcommand(

@@ -4,11 +4,15 @@ import A2DataTools
 import A2NodeState
 import A2OS
 import A2Options
+import A2RESP
 import A2RESPClient
 import A2TLS
 import A2ToolSupport
 
 enum InvitationVerbs {
+    /// The voters may still be electing the successor of a lost owner.
+    private static let electionMillisecondsMax: Int64 = 5000
+
     static func add(_ tool: Tool) throws -> Int32 {
         let name = tool.arguments.operands[0]
         try NodeSetup.check(name: name)
@@ -40,6 +44,7 @@ enum InvitationVerbs {
         let survey = try first.withoutStaleLinks(to: first.member(tool.arguments.operands[0]).id)
         let old = try survey.member(tool.arguments.operands[0])
         if let sign = survey.signOfLife(of: old) { throw ToolFailure.refused(sign + ". Nothing was changed") }
+        if !tool.has("force") { try checkQuorums(without: old, at: host.endpoint) }
         tool.note(
             "\(old.name) has answered neither peers nor clients\(survey.silence(of: old)). Writes that it has sent to no "
                 + "other member are lost once its successor joins. Do not start the old node again.")
@@ -54,6 +59,23 @@ enum InvitationVerbs {
             identity["weight"] = "\(row.weight)"
         }
         return try invite(old.name, identity: identity, host: host, survey: survey, tool: tool)
+    }
+
+    /// A successor has none of the old node's promises, and gets a vote only from a quorum of the others.
+    private static func checkQuorums(without old: SurveyedMember, at endpoint: Endpoint) throws {
+        let connection = try NodeAccess.connect(endpoint, tool: "cluster")
+        let deadline = SystemClock.monotonicMilliseconds + electionMillisecondsMax
+        while let keyspace = try RemoveVerb.keyspaces(of: old, connection).first(where: { $0["quorum"]?.integer == 0 })
+        {
+            guard SystemClock.monotonicMilliseconds < deadline else {
+                let name = keyspace["name"]?.text ?? ""
+                throw ToolFailure.refused(
+                    "the strong keyspace \(name) has no quorum without \(old.name), and a successor cannot restore it. "
+                        + "Start \(old.name) or another voter. If they are lost, add --force, and then run "
+                        + "A2.KEYSPACE RECOVER \(name). Nothing was changed")
+            }
+            MachineFacts.pause(milliseconds: 250)
+        }
     }
 
     private static func invite(

@@ -175,7 +175,7 @@ enum RemoveVerb {
     }
 
     /// The strong keyspaces in which a member votes, as A2.KEYSPACE LIST describes them.
-    private static func keyspaces(of member: SurveyedMember, _ connection: Connection) throws -> [ReplyValue] {
+    static func keyspaces(of member: SurveyedMember, _ connection: Connection) throws -> [ReplyValue] {
         (try connection.ask("A2.KEYSPACE", "LIST").elements ?? []).filter { keyspace in
             keyspace["voters"]?.elements?.contains { $0["node"]?.integer == Int64(member.id) } == true
         }
