@@ -45,7 +45,7 @@ extension EndToEnd {
             let next = try restored.connect()
             try #require(try poll(forSeconds: 40) { try next.run("A2.READY") == .ok })
             for name in ["s", "t", "empty"] where flags.isEmpty {
-                #expect(try next.run("A2.KEYSPACE RECOVER \(name) FORCE") == .ok)
+                #expect(try next.run("A2.KEYSPACE RECOVER \(name) FORCE").description.hasPrefix("+OK keyspace"))
             }
             #expect(try next.run("A2.GET s:lock") == .array([.text("me"), .integer(version)]))
             #expect(try next.run("LRANGE t:list 0 -1").elements?.count == 3)
@@ -65,7 +65,7 @@ extension EndToEnd {
             try #require(try majority.run("SET s:order old") == .ok && isolated.run("A2.READ LOCAL") == .ok)
             try #require(try poll(forSeconds: 40) { try isolated.run("GET s:order").string == "old" })
             for other in 0..<2 { try mesh.link(2, other, "BLOCK") }
-            try #require(try isolated.run("A2.KEYSPACE RECOVER s FORCE") == .ok)
+            try #require(try isolated.run("A2.KEYSPACE RECOVER s FORCE").description.hasPrefix("+OK keyspace"))
             try #require(try majority.run("SET s:order acknowledged") == .ok)
             for other in 0..<2 { try mesh.link(2, other, "UP") }
             try #require(poll(forSeconds: 40) { mesh.log(1).contains(".superseded") })

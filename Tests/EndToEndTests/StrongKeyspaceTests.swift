@@ -46,7 +46,7 @@ extension EndToEnd {
             #expect(try client.run("A2.KEYSPACE OWNER s 1") == .ok)
             #expect(try client.run("A2.KEYSPACE VOTERS s 1 1").string == "ERR node 1 is named twice")
             #expect(try client.run("A2.KEYSPACE VOTERS s AUTO") == .ok)
-            #expect(try client.run("A2.KEYSPACE RECOVER s FORCE") == .ok)
+            #expect(try client.run("A2.KEYSPACE RECOVER s FORCE").description.hasPrefix("+OK keyspace"))
             #expect(try client.run("A2.READ NEAREST") == .ok)
             #expect(try client.run("A2.GET s:a") == .array([.text("1"), .integer(version)]))
             #expect(try client.run("A2.SCAN s: s;").elements?.first?.elements?.count == 1)

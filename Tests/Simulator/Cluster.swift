@@ -410,7 +410,7 @@ public final class Cluster {
                     if own.incarnation != node.settings.incarnation, own.replica.isPooled { counts.namesTaken += 1 }
                     slots[index].number = own.node
                 case .syncLog: queue.insert(.syncOnce(node: index, life: node.life), at: now + Int64(random.below(6)))
-                case .direct, .noteMemberAway: break
+                case .direct, .noteMemberAway, .keepRuns, .noteRuns: break
                 case .enterTunnel, .serveTunnel, .writeFormatLevel: fail("only whole nodes have tunnels and upgrades")
                 case .noteMetersBooked: slots[index].disk?.hasBookedMeters = true
                 case .keepHome: slots[index].disk?.isCopy = false

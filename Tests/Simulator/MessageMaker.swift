@@ -180,8 +180,8 @@ public struct MessageMaker {
                 case .entrance: .entrance(Entrance(host: "h", port: UInt16(random.below(9)), tlsPort: 1))
                 case .quotas: .quotas(list { $0.quotaMessage() })
                 case .consent: .consent
-                case .direct:
-                    .direct(DirectGreeting(clusterID: ClusterID(&random), sender: 1, incarnation: wide(), receiver: 2))
+                case .direct: .direct(directGreeting())
+                case .runs: .runs(runStatement())
                 case .introduction: .introduction(try introduction())
                 case .greeting: .greeting(version: UInt8(random.below(4)), nonce: wide())
                 case .proof: .proof(proof)
@@ -311,4 +311,27 @@ public struct MessageMaker {
 /// Messages are compared by their descriptions, and a dictionary has no order.
 extension Floors: CustomStringConvertible {
     public var description: String { "\(complete) \(serving.sorted { $0.key < $1.key })" }
+}
+
+extension MessageMaker {
+    fileprivate mutating func directGreeting() -> DirectGreeting {
+        var greeting = DirectGreeting(clusterID: ClusterID(&random), sender: 1, incarnation: wide(), receiver: 2)
+        if flag() { greeting.run = number() }
+        return greeting
+    }
+
+    fileprivate mutating func runStatement() -> RunStatement {
+        var record = RunRecord(incarnation: wide())
+        record.runs = runs()
+        record.fenceTick = number()
+        record.linkedRun = number()
+        let standings = RunStatement.Standing.allCases
+        return RunStatement(standings[random.below(standings.count)], runs: runs(), records: flag() ? [] : [record])
+    }
+
+    private mutating func runs() -> [DirectoryRun] {
+        (0...random.below(DirectoryRun.keptCountMax)).map { _ in
+            DirectoryRun(id: number(), baseTick: number())
+        }
+    }
 }

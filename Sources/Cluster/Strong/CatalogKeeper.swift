@@ -54,7 +54,7 @@ public final class CatalogKeeper {
     private var progress: [KeyspaceID: Progress] = [:]
     private var seenGeneration: UInt64 = 0
     private var drops: [(ticket: UInt64, ids: [KeyspaceID], reply: String)] = []
-    private var recoveries: [(ticket: UInt64, old: KeyspaceCatalog.Entry, new: KeyspaceID, first: Configuration?)] = []
+    private var recoveries: [(ticket: UInt64, old: KeyspaceCatalog.Entry, new: KeyspaceID)] = []
     private var edits: [Transaction] = []
     /// Keyspaces that the protocol has opened, and changes that wait for that, as they do right after a CREATE.
     private var routed: Set<KeyspaceID> = []
@@ -110,14 +110,15 @@ public final class CatalogKeeper {
                 edits.append(.setCatalogFields(ids.map { (KeyspaceCatalog.Field.dropped.name(of: $0), []) }))
             }
             drops.append((ticket, ids, "+OK"))
-        case .recover(let id):
+        case .recover(let id, let isTrial):
             guard let old = catalog[id], old.isOpen, !recoveries.contains(where: { $0.old.id == id }) else {
                 return answers.append((ticket, "-" + CommandError.keyspaceNotOpen.text.text))
             }
             let new = creator.makeID(scanTag: id.scanTag)
-            recoveries.append((ticket, old, new, nil))
+            recoveries.append((ticket, old, new))
             // Just after a start, the folder of the keyspace is not open yet.
-            changes.append((id, .recover(id, as: new), now + node.cluster.keyspaces.timeoutMilliseconds))
+            changes.append(
+                (id, .recover(id, as: new, isTrial: isTrial), now + node.cluster.keyspaces.timeoutMilliseconds))
         }
     }
 
@@ -126,31 +127,37 @@ public final class CatalogKeeper {
         case .prepared(let id, let applicant): progress[id]?.applicant = applicant
         case .route(let id, _): routed.insert(id)
         case .changed(let ticket, let failure): answers.append((ticket, failure.map { "-" + $0 } ?? "+OK"))
-        case .recovered(let id, let first, let loss):
-            guard let index = recoveries.firstIndex(where: { $0.new == id }) else { return }
-            let recovery = recoveries.remove(at: index)
-            guard let first, let definition = recovery.old.definition else {
-                let reason =
-                    loss.map {
-                        "no node in reach has a usable copy of the keyspace (\($0)); start another voter, or restore a backup"
-                    }
-                answers.append(
-                    (recovery.ticket, "-ERR " + (reason ?? "this node holds no copy of the keyspace; try a voter")))
-                break
-            }
+        case .recovered(let id, let outcome): finishRecovery(as: id, outcome)
+        default: return
+        }
+        nextStepMilliseconds = now
+    }
+
+    private func finishRecovery(as id: KeyspaceID, _ outcome: RecoveryOutcome) {
+        guard let index = recoveries.firstIndex(where: { $0.new == id }) else { return }
+        let (ticket, old, _) = recoveries.remove(at: index)
+        switch (outcome, old.definition) {
+        case (.done(let first, let account), let definition?):
             edits.append(
                 .setCatalogFields(
                     [
                         (KeyspaceCatalog.Field.wish.name(of: id), [node.id] + definition.encoded),
                         (KeyspaceCatalog.Field.open.name(of: id), first.encoded),
-                        (KeyspaceCatalog.Field.dropped.name(of: recovery.old.id), [1]),
-                    ] + conversions.fields(of: recovery.old, recoveredAs: id)))
-            let warning = loss.map { "\($0): the writes from that entry on are lost" }
-            if let warning { node.process.log(3, "keyspace \(definition.name) is recovered, but \(warning)") }
-            drops.append((recovery.ticket, [recovery.old.id], warning.map { "+OK " + $0 } ?? "+OK"))
-        default: return
+                        (KeyspaceCatalog.Field.dropped.name(of: old.id), [1]),
+                    ] + conversions.fields(of: old, recoveredAs: id)))
+            let text = "keyspace \(definition.name) continues from \(account.source). \(account.loss)"
+            // A node that was restored as a new cluster recovers by itself, and has no client to tell.
+            if ticket != 0 || account.isLossCertain { node.process.log(account.isLossCertain ? 3 : 2, text) }
+            drops.append((ticket, [old.id], "+OK " + text))
+        case (.trial(let account), _):
+            let text = "With FORCE the keyspace continues from \(account.source). \(account.loss)"
+            answers.append((ticket, "-ERR Nothing was changed. " + text))
+        case (.failed(let damage?), _):
+            let text = "no node in reach has a usable copy of the keyspace (\(damage))"
+            answers.append((ticket, "-ERR \(text); start another voter, or restore a backup"))
+        case (.failed, _), (.done, nil):
+            answers.append((ticket, "-ERR this node holds no copy of the keyspace; try a voter"))
         }
-        nextStepMilliseconds = now
     }
 
     /// `adoptedGeneration`: no loop runs a command that it admitted under an earlier map. `mayWrite`: the loop may

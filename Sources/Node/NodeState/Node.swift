@@ -90,7 +90,7 @@ public final class Node: Sendable {
         if cluster.holdings.isSpread, !report.hasServedPlan, !report.isDraining {
             return "LOADING This node is taking its partitions; see A2.PLACEMENT"
         }
-        guard report.freshness == .behindSinceStart, !report.peers.isEmpty else { return nil }
+        guard report.freshness == .behindSinceStart, !report.peers.isEmpty else { return keyspaceObstacle }
         return "LOADING This node is catching up with the writes that it has missed; see A2.PEERS"
     }
 

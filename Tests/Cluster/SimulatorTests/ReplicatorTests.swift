@@ -88,7 +88,9 @@ final class Desk {
                 case .keepHome: isAtHome = true
                 case .syncLog, .noteMetersBooked, .direct, .writeFormatLevel: break
                 case .keepCluster(let cluster): loading.append(cluster.isLoading)
-                case .noteResumePoints, .readLog, .endLogRead, .noteMemberAway, .enterTunnel, .serveTunnel: break
+                case .noteResumePoints, .readLog, .endLogRead, .noteMemberAway, .keepRuns, .noteRuns, .enterTunnel,
+                    .serveTunnel:
+                    break
                 case .log(_, let text): lines.append(text)
                 case .close(let link): network.closed(link: link, reason: "", moment)
                 }

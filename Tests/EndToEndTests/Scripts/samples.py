@@ -197,7 +197,7 @@ def read():
         node.process.kill(), node.process.wait()
         unpack(folder)
         node.start()
-        until(lambda: node.call("A2.KEYSPACE RECOVER s FORCE") == b"OK")
+        until(lambda: node.call("A2.KEYSPACE RECOVER s FORCE")[:2] == b"OK")
         expect(node, expected["strong"], expected["tag"])
         node.process.kill(), node.process.wait()
 

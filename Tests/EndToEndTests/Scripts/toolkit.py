@@ -116,10 +116,18 @@ def plain_ports():
 
 def lost_volume():
     eu, us = cluster("eu", "us")
+    eu("a2 console A2.KEYSPACE CREATE s PREFIX s: VOTERS 1 && a2 console SET s:k strong")
+    def figure(at, name):
+        words = at.run("a2 console A2.KEYSPACE INFO s")[1].split("\n")
+        return words[words.index(name) + 1] if name in words else None
+    until(lambda: figure(us, "applied") == figure(eu, "commit"))
     us("a2 console SET k v"), eu.kill(), eu(f"rm -r {eu.state}/a2-data")
     assert "has founded a cluster before" in eu("timeout 30 a2 serve", 6)
-    eu(us("a2 cluster replace eu -q 2>/dev/null") + " --force")
+    assert "keyspace s has no quorum without eu" in us("a2 cluster replace eu", 1)
+    eu(us("a2 cluster replace eu --force -q 2>/dev/null") + " --force")
     assert eu("a2 console GET k") == "v"
+    assert "voter on node 1" in us("a2 console --yes A2.KEYSPACE RECOVER s FORCE")
+    until(lambda: eu.run("a2 console GET s:k") == (0, "strong\n"))
 
 
 def strong_voters():

@@ -101,9 +101,9 @@ import Testing
         member.keeper.handle(.route(member.opened[0], VoterRoute()), now: 200)
         member.keeper.submit(.recover(member.opened[0]), ticket: 2, now: 200)
         member.keeper.step(&member.harness.executor, adoptedGeneration: .max, mayWrite: true, now: 200)
-        guard case .recover(_, let new)? = member.keeper.inputs.last else { return #expect(Bool(false)) }
+        guard case .recover(_, let new, _)? = member.keeper.inputs.last else { return #expect(Bool(false)) }
         member.run()
-        member.keeper.handle(.recovered(new, nil, loss: nil), now: 400)
+        member.keeper.handle(.recovered(new, .failed(damage: nil)), now: 400)
         #expect(
             member.keeper.isDue(now: 400) && member.keeper.takeAnswers(now: 0).last?.reply.hasPrefix("-ERR") == true)
     }

@@ -94,8 +94,8 @@ public final class ToyApplication: VotingApplication {
         guard let process = processes[machine.node] else { return }
         switch event {
         case .prepared(let keyspace, let applicant): note(applicant, for: keyspace)
-        case .recovered(let keyspace, let configuration, _):
-            guard let configuration else { return world.fail("nothing to recover") }
+        case .recovered(let keyspace, let outcome):
+            guard case .done(let configuration, _) = outcome else { return world.fail("nothing to recover") }
             for other in world.machines where other.isUp { keyspaces.forEach { other.post(.drop($0)) } }
             keyspaces = [keyspace]
             open(keyspace, configuration)

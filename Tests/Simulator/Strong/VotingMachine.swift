@@ -113,10 +113,10 @@ public final class VotingMachine {
 
     private func submit(_ request: DiskRequest) {
         var request = request
-        if world.plan.reusesVoterIDs, case .open(let new, let label) = request.operation {
+        if world.plan.reusesVoterIDs, case .open(let new, let label, let right) = request.operation {
             let id = voterIDs[request.keyspace] ?? new
             voterIDs[request.keyspace] = id
-            request = DiskRequest(request.keyspace, .open(newVoter: id, label: label))
+            request = DiskRequest(request.keyspace, .open(newVoter: id, label: label, right: right))
         }
         diskRequests.append(request)
         wakeDisk(after: 0)

@@ -19,8 +19,9 @@ public enum DiskReader: Equatable, Sendable {
 }
 
 public enum DiskOperation: Sendable {
-    /// Opens or creates the folder. One that is new, is a copy or has lost its promises gets `newVoter` as its id.
-    case open(newVoter: VoterID, label: [UInt8]?)
+    /// Opens or creates the folder. One that is new or has lost its promises gets `newVoter` as its id, and so does
+    /// one whose promises `right` does not cover.
+    case open(newVoter: VoterID, label: [UInt8]?, right: VotingRight = .granted)
     case remove
     /// As `remove`, but a folder with entries is kept under another name.
     case setAside

@@ -17,6 +17,18 @@ public struct ClusterMember: Equatable, Sendable {
     }
 }
 
+/// Whether a process may vote, and with which promises.
+public enum VotingRight: Equatable, Sendable {
+    /// No keyspace is open, because another process may be the voter.
+    case withheld
+    /// With those of each folder that is no copy.
+    case granted
+    /// The data directory was moved with all its promises, so copied folders keep their voter ids too.
+    case inherited
+    /// The data directory may lack promises, so every folder gets another voter id.
+    case renounced
+}
+
 public enum KeyspaceChange: Equatable, Sendable {
     /// Hand over to this node and stay there. Nil follows the traffic.
     case owner(UInt8?)
@@ -32,8 +44,9 @@ public enum ConsensusInput: Sendable {
     case open(KeyspaceID, first: Configuration, label: [UInt8])
     /// Forget the keyspace and delete its folder, whether it is open or not.
     case drop(KeyspaceID, keepsFolder: Bool = false)
-    /// Copy the best log in reach into a new keyspace whose only voter is this node, and answer `recovered`.
-    case recover(KeyspaceID, as: KeyspaceID)
+    /// Copy the best log in reach into a new keyspace whose only voter is this node, and answer `recovered`. A trial
+    /// only finds that log.
+    case recover(KeyspaceID, as: KeyspaceID, isTrial: Bool = false)
     /// Forwarded to the owner, and answered with `changed`.
     case change(KeyspaceID, KeyspaceChange, ticket: UInt64)
     case runner(KeyspaceID, RunnerReport)
@@ -41,6 +54,8 @@ public enum ConsensusInput: Sendable {
     case send(AddressedMessage)
     /// All members, including this node.
     case members([ClusterMember])
+    /// A change closes all keyspaces, and opens them again unless the right is withheld.
+    case votingRight(VotingRight)
     /// The process is stopping: hand over every keyspace, and stand for none.
     case retire
 }
@@ -48,9 +63,7 @@ public enum ConsensusInput: Sendable {
 public enum ConsensusEvent: Sendable {
     case runner(KeyspaceID, RunnerOrder)
     case prepared(KeyspaceID, Applicant)
-    /// The first configuration of the new keyspace, or nil if this node has no copy of the old one.
-    /// `loss` says what damage has taken.
-    case recovered(KeyspaceID, Configuration?, loss: String?)
+    case recovered(KeyspaceID, RecoveryOutcome)
     /// For each reachable node, the bounds of its wall clock minus this node's monotonic clock, in milliseconds.
     case clocks([ClosedRange<Int64>])
     /// `failure` is a whole error reply without the dash, or nil after the change has taken effect.
@@ -61,6 +74,23 @@ public enum ConsensusEvent: Sendable {
     case linkClosed(LinkEnd)
     case notice(String)
     case warning(String)
+}
+
+public enum RecoveryOutcome: Sendable {
+    /// Where a recovery continues, and what it loses.
+    public struct Account: Sendable {
+        /// The copy and its last entry, such as "the log of node 2, up to entry 16".
+        public var source: String
+        /// Whole sentences, without the last full stop.
+        public var loss: String
+        /// Entries that were committed or synced are known to be missing.
+        public var isLossCertain: Bool
+    }
+
+    case done(first: Configuration, Account)
+    case trial(Account)
+    /// No usable copy is in reach. `damage` describes what is wrong with that of this node, if it has one.
+    case failed(damage: String?)
 }
 
 /// The nodes to which an origin sends its requests.
@@ -118,6 +148,10 @@ public struct KeyspaceStatus: Equatable, Sendable {
     public var isDiskStalled: Bool
     /// Describes damage to this node's files that has not been repaired yet.
     public var damage: String?
+    /// The right under which this process has opened the keyspace.
+    public var votingRight = VotingRight.granted
+    /// Since it opened the keyspace, this node is about to take over the vote of its former folder, or does not know yet.
+    public var isRegainingVote = false
 
     /// Whether the voters that answer are a commit quorum.
     public var canCommit: Bool {

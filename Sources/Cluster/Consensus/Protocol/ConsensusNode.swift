@@ -26,7 +26,11 @@ public final class ConsensusNode {
     private var balanceDueMilliseconds = Int64.min
     private var openings: [KeyspaceID: Opening] = [:]
     private var labels: [KeyspaceID: [UInt8]] = [:]
-    private var recoveries: [KeyspaceID: (first: Configuration, loss: String?)] = [:]
+    /// The openings that wait while the right to vote is withheld.
+    private var heldOpenings: [KeyspaceID] = []
+    /// The folders that were opened or made under the present right, which applies to each only once.
+    private var ownFolders: Set<KeyspaceID> = []
+    private var recoveries: [KeyspaceID: RecoveryOutcome] = [:]
     private var tickDueMilliseconds = Int64.min
     private var pingDueMilliseconds = Int64.min
     /// By node, when `noteProgress` last reached the participants.
@@ -142,8 +146,8 @@ public final class ConsensusNode {
                 reopen(participant)
             } else {
                 participant.tick()
-                if participant.repair?.isExhausted == true, let new = participant.recovery.take() {
-                    recover(participant, as: new)
+                if participant.repair?.isExhausted == true, let recovery = participant.recovery.take() {
+                    recover(participant, as: recovery.keyspace, isTrial: recovery.isTrial)
                 }
             }
         }
@@ -190,11 +194,13 @@ public final class ConsensusNode {
             }
             openings[keyspace] = nil
             labels[keyspace] = nil
+            heldOpenings.removeAll { $0 == keyspace }
+            ownFolders.remove(keyspace)
             context.output.diskRequests.append(
                 DiskRequest(keyspace, keepsFolder && context.isDurable ? .setAside : .remove))
-        case .recover(let old, let new):
+        case .recover(let old, let new, let isTrial):
             guard let participant = participant(old) else { return refuseRecovery(as: new) }
-            participant.recovery = new
+            participant.recovery = (new, isTrial)
             participant.repair = participant.repair ?? PeerRepair(participant.log, salvaged: [])
             if case .probing = participant.role { participant.role = .follower }
             tickDueMilliseconds = context.now
@@ -206,6 +212,7 @@ public final class ConsensusNode {
             participant.view.add(change, ticket: ticket)
             participant.reviewChanges()
         case .members(let members): if exchange(&context.members, with: members) != members { noteClusterChange() }
+        case .votingRight(let right): adopt(right)
         case .retire:
             context.isRetiring = true
             noteClusterChange()
@@ -216,15 +223,35 @@ public final class ConsensusNode {
     private func open(_ keyspace: KeyspaceID, _ change: (inout Opening) -> Void) {
         change(&openings[keyspace, default: Opening()])
         openings[keyspace]?.requestCount += 1
+        if context.votingRight == .withheld { heldOpenings.append(keyspace) } else { requestOpening(keyspace) }
+    }
+
+    private func requestOpening(_ keyspace: KeyspaceID) {
+        let right = ownFolders.insert(keyspace).inserted ? context.votingRight : .granted
         context.output.diskRequests.append(
-            DiskRequest(keyspace, .open(newVoter: context.newVoterID(), label: labels[keyspace])))
+            DiskRequest(keyspace, .open(newVoter: context.newVoterID(), label: labels[keyspace], right: right)))
+    }
+
+    private func adopt(_ right: VotingRight) {
+        guard exchange(&context.votingRight, with: right) != right else { return }
+        ownFolders = []
+        let held = exchange(&heldOpenings, with: [])
+        // The disk may be answering an opening under the former right.
+        for keyspace in openings.keys.sorted() where !held.contains(keyspace) { open(keyspace) { _ in } }
+        for keyspace in held { requestOpening(keyspace) }
+        for participant in participants {
+            probe("a voter closes its folder because its right has changed")
+            participant.stepDown(because: "its data directory is a copy, or was rolled back")
+            participant.log.flush()
+            reopen(participant)
+        }
     }
 
     private func close(_ participant: Participant) {
         participants.removeAll { $0 === participant }
         active.removeAll { $0 === participant }
         participantsByID[participant.log.keyspace] = nil
-        if let new = participant.recovery { refuseRecovery(as: new) }
+        if let recovery = participant.recovery { refuseRecovery(as: recovery.keyspace) }
         participant.view.failAll("ERR the keyspace has been dropped")
         if participant.feed.phase != .absent { participant.feed.order(.close) }
     }
@@ -245,15 +272,17 @@ public final class ConsensusNode {
         }
     }
 
-    private func refuseRecovery(as new: KeyspaceID, loss: String? = nil) {
-        context.output.events.append(.recovered(new, nil, loss: loss))
+    private func refuseRecovery(as new: KeyspaceID, damage: String? = nil) {
+        context.output.events.append(.recovered(new, .failed(damage: damage)))
     }
 
-    private func recover(_ participant: Participant, as new: KeyspaceID) {
+    private func recover(_ participant: Participant, as new: KeyspaceID, isTrial: Bool) {
         let log = participant.log
         // A snapshot from another node is no state until the entries that complete it have arrived.
         guard log.last.index > 0 || log.restoredBytes != nil, log.last.index >= (log.outline.snapshot?.lastIndex ?? 0)
-        else { return refuseRecovery(as: new, loss: participant.loss) }
+        else { return refuseRecovery(as: new, damage: participant.loss) }
+        let account = participant.recoveryAccount
+        if isTrial { return context.output.events.append(.recovered(new, .trial(account))) }
         let voter = context.applicant(context.newVoterID()).voter
         let configuration = Configuration(
             VoterSet(zones: [[voter]], zoneFailures: 0), scope: log.configuration.scope, founder: voter.node)
@@ -269,7 +298,8 @@ public final class ConsensusNode {
             changes += [.entry(LogItem(ballot: ballot, .configuration(configuration)), index: index), .commit(index)]
         }
         probe("a keyspace is recovered from one copy")
-        recoveries[new] = (configuration, participant.loss)
+        recoveries[new] = .done(first: configuration, account)
+        ownFolders.insert(new)
         log.request(.copy(to: new, newVoter: voter.id, changes: changes))
     }
 
@@ -280,8 +310,8 @@ public final class ConsensusNode {
         switch reply.outcome {
         case .opened(let stored): noteOpened(keyspace, stored)
         case .copied(let new, let failure):
-            guard let (first, loss) = recoveries.removeValue(forKey: new) else { break }
-            context.output.events.append(.recovered(new, failure == nil ? first : nil, loss: failure ?? loss))
+            guard let outcome = recoveries.removeValue(forKey: new) else { break }
+            context.output.events.append(.recovered(new, failure == nil ? outcome : .failed(damage: failure)))
         case .warning(let text): context.warn(keyspace, text)
         case .full(let reason): context.warn(keyspace, "\(reason). This node does not vote until the disk has room")
         default: break

@@ -124,6 +124,7 @@ extension Participant {
 
     private var hasLocalWork: Bool {
         !log.isSynced || !feed.isIdle || !draft.isIdle || view.hasPendingChanges || repair != nil
+            || regainingDeadlineMilliseconds != nil
     }
 
     /// Whether nothing happens until an input arrives, or a node is lost or found.
@@ -144,7 +145,7 @@ extension Participant {
     /// Runs once per heartbeat interval, unless the keyspace rests.
     func tick() {
         switch role {
-        case .follower: continueRepair { $0.tick() }
+        case .follower: continueRepair { $0.tick(asksForVoters: recovery != nil) }
         case .successor: break
         case .predecessor(let successor):
             log.send(.handOver(last: log.last, successor: successor.id), to: successor.node)
@@ -239,6 +240,24 @@ extension Participant {
         log.evict(keepingBytes: mayRest ? 0 : context.settings.cacheBytes)
         sendOwedAnswers()
         if feed.allowsReads != allowedReads { view.updateRoute(feed) }
+        reviewRegaining()
+    }
+
+    /// Until its new folder votes, the keyspace is one failure closer to losing its quorum than the operator thinks.
+    /// Without an owner that feeds this node, waiting would change nothing.
+    private func reviewRegaining() {
+        guard let deadline = regainingDeadlineMilliseconds else { return }
+        if context.now >= deadline { regainingDeadlineMilliseconds = nil }
+        guard let report = view.current?.report else { return }
+        let own = report.configuration.voters.filter { $0.node == context.node }
+        if own.isEmpty || own.map(\.id) == [log.id] && report.isConfigurationFinal {
+            regainingDeadlineMilliseconds = nil
+        } else if log.commit < report.commit,
+            (report.voters + report.learners).contains(where: { $0.voter.node == context.node })
+        {
+            probe("a replaced voter is catching up")
+            regainingDeadlineMilliseconds = context.now + context.settings.quorumLossMilliseconds
+        }
     }
 
     private func serve(_ tenure: Tenure) {
@@ -287,6 +306,36 @@ extension Participant {
         log.lostEnd.map { "the log is unreadable from entry \(log.last.index + 1) on, and had \($0.index) entries" }
     }
 
+    /// Call when the repair is exhausted.
+    var recoveryAccount: RecoveryOutcome.Account {
+        let last = log.last.index
+        let owner = repair?.copiedNode.map { "node \($0)" } ?? "this node"
+        let source = last == 0 ? "the restored snapshot" : "the log of \(owner), up to entry \(last)"
+        var losses =
+            loss.map { ["\($0.prefix(1).uppercased() + $0.dropFirst()): the writes from that entry on are lost"] } ?? []
+        if let commit = view.latest?.report.commit, commit > last {
+            losses.append("An owner had committed \(commit) entries, so the last \(commit - last) of them are lost")
+        }
+        let isLossCertain = !losses.isEmpty
+        if let better = repair?.uncopiedLog {
+            losses.append("Node \(better.node) has a log up to entry \(better.last.index), which could not be copied")
+        }
+        func isUnheard(_ voter: Voter) -> Bool {
+            voter.id == log.id ? log.lostEnd != nil : repair?.intactVoters.contains(voter.id) != true
+        }
+        let configuration = view.configuration
+        // During a change, an unheard owner may have committed with the old voters alone, or with the new ones.
+        if [configuration.current, configuration.next].contains(where: { $0?.isCommitQuorum(isUnheard) == true }) {
+            let nodes = Set(configuration.voters.filter(isUnheard).map(\.node)).sorted().map(String.init)
+            let voters = nodes.count == 1 ? "voter on node" : "voters on nodes"
+            losses.append(
+                "The logs of the \(voters) \(nodes.joined(separator: ", ")) are out of reach, and any later writes "
+                    + "that were acknowledged there are lost")
+        }
+        let text = losses.isEmpty ? "No acknowledged write is lost" : losses.joined(separator: ". ")
+        return RecoveryOutcome.Account(source: source, loss: text, isLossCertain: isLossCertain)
+    }
+
     /// Whether the keyspace would lose a voter or its owner if this node left the cluster.
     var holdsVote: Bool {
         guard tenure == nil, let report = view.latest?.report else { return log.isVoter || tenure != nil }
@@ -327,6 +376,7 @@ extension Participant {
             configuration: configuration, voters: voters, learners: report?.learners ?? [], reloads: feed.reloadCount,
             takeovers: takeoverCount,
             handOvers: handOverCount, summary: tenure?.summary ?? view.latest?.report.summary ?? [],
-            isDiskFull: log.isDiskFull, isDiskStalled: log.isDiskStalled, damage: loss ?? draft.damage)
+            isDiskFull: log.isDiskFull, isDiskStalled: log.isDiskStalled, damage: loss ?? draft.damage,
+            votingRight: context.votingRight, isRegainingVote: regainingDeadlineMilliseconds != nil)
     }
 }

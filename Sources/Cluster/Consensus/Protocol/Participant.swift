@@ -44,7 +44,9 @@ final class Participant {
     var needsFlush = true
     var repair: PeerRepair?
     /// The keyspace as which A2.KEYSPACE RECOVER continues this one, once the repair is exhausted.
-    var recovery: KeyspaceID?
+    var recovery: (keyspace: KeyspaceID, isTrial: Bool)?
+    /// Set while the node may be about to regain a vote: the time at which it gives up, unless it is catching up then.
+    var regainingDeadlineMilliseconds: Int64?
     /// Set while the node's turns pass this keyspace over.
     var restingStatus: KeyspaceStatus?
 
@@ -57,6 +59,9 @@ final class Participant {
         view = OwnerView(log, route: route)
         if log.lostEnd != nil { repair = PeerRepair(log, salvaged: salvaged) }
         for node in context.linkedNodes { log.send(.survey, to: node) }
+        if !log.isVoter || log.configuration.next != nil, !context.faults.contains(.skipsRegaining) {
+            regainingDeadlineMilliseconds = context.now + context.settings.quorumLossMilliseconds
+        }
         let isFounder = log.promised == .zero && log.configuration.homeNode == context.node
         if isFounder || log.isOnlyVoter { electionMilliseconds = context.now } else { postponeElection() }
         if context.faults.contains(.resumesBallot), log.promised.voter == log.id { role = .owner(Tenure(log)) }
@@ -141,7 +146,9 @@ final class Participant {
         case .accept(let accept): if observe(accept.ballot, from: node) { take(accept, from: node) }
         case .accepted(let answer): if answer.ballot == log.promised { tenure?.ownership.take(answer, from: node) }
         case .probe: answerProbe(from: node)
-        case .probeReply(let voter, let promised): noteSupport(of: voter, promised: promised)
+        case .probeReply(let voter, let promised):
+            repair?.noteIntactLog(of: voter)
+            noteSupport(of: voter, promised: promised)
         case .prepare(let ballot): if observe(ballot, from: node) { promiseRecipient = node }
         case .promise(let ballot, let promise): if ballot == log.promised { candidacy?.take(promise, from: node) }
         case .fetch(let ballot, let previous, let commit):

@@ -18,6 +18,11 @@ final class PeerRepair {
     private var context: ProtocolContext { log.context }
     private var salvaged: [LogFragment]
     private var source: Source?
+    /// The best log that another node has offered, and the last node whose entries were taken.
+    private var best: (node: UInt8, last: LogPosition)?
+    private(set) var copiedNode: UInt8?
+    /// The voters that have answered with an undamaged log, and follow no owner.
+    private(set) var intactVoters: Set<VoterID> = []
     private var surveyMilliseconds = Int64.min
     private var progressMilliseconds: Int64
 
@@ -34,18 +39,31 @@ final class PeerRepair {
             || context.now - progressMilliseconds > context.patienceMilliseconds(log.configuration)
     }
 
-    func noteProgress(from node: UInt8) { if source?.node == node { progressMilliseconds = context.now } }
+    var uncopiedLog: (node: UInt8, last: LogPosition)? { best.flatMap { $0.last > log.last ? $0 : nil } }
 
-    func tick() {
+    func noteProgress(from node: UInt8) {
+        guard source?.node == node else { return }
+        progressMilliseconds = context.now
+        copiedNode = node
+    }
+
+    func noteIntactLog(of voter: VoterID) { intactVoters.insert(voter) }
+
+    /// A recovery asks for the voters, so that it can say whose logs it lacks.
+    func tick(asksForVoters: Bool) {
         attachSalvaged()
         guard context.now >= surveyMilliseconds else { return }
         surveyMilliseconds = context.now + context.settings.reportMilliseconds
         if isExhausted { source = nil }
-        for node in context.linkedNodes { log.send(.survey, to: node) }
+        for node in context.linkedNodes {
+            log.send(.survey, to: node)
+            if asksForVoters { log.send(.probe, to: node) }
+        }
         fetch()
     }
 
     func noteLog(endingAt last: LogPosition, on node: UInt8) {
+        if last > (best?.last ?? .start) { best = (node, last) }
         guard last > log.last, last > (source?.last ?? .start) else { return }
         source = Source(node: node, last: last, matched: log.commit)
         fetch()
@@ -66,7 +84,7 @@ final class PeerRepair {
         if log.attach(fragment) { probe("a voter repairs its log from another") }
         guard log.outline.contains(fragment.last), fragment.last.index > source.matched else { return }
         self.source?.matched = fragment.last.index
-        progressMilliseconds = context.now
+        noteProgress(from: node)
         attachSalvaged()
         fetch()
     }

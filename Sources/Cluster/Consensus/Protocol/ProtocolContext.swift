@@ -38,6 +38,7 @@ final class ProtocolContext {
     /// Empty until they are known.
     var members: [ClusterMember] = []
     var isRetiring = false
+    var votingRight = VotingRight.granted
     var load = KeyspaceLoad()
 
     #if DEBUG

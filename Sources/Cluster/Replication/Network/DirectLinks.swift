@@ -27,8 +27,9 @@ public struct DirectPeers: Equatable, Sendable {
     public var delayMilliseconds: [UInt8: Int] = [:]
     /// By node, the member through which this node dials it.
     public var helpers: [UInt8: UInt8] = [:]
-    /// The numbers of the links whose key or secret is no longer accepted.
+    /// The numbers of the links whose key, secret or process is no longer accepted.
     public var revokedLinks: Set<Int> = []
+    public var votingRight = VotingRight.withheld
 
     public init() {}
 
@@ -82,6 +83,10 @@ struct DirectLinks {
     private(set) var dialled: [Int: Target] = [:]
     /// By link, for those that were handed over.
     var credentials: [Int: LinkCredentials] = [:]
+    /// By link, the other end of those that were handed over, unless they are `ended`.
+    var ends: [Int: (node: UInt8, run: UInt64?)] = [:]
+    /// The links that were handed over and have to close.
+    private(set) var ended: Set<Int> = []
     private var announced: (tableVersion: UInt64, node: UInt8, isStaying: Bool)?
 
     /// For each node. All loops of all members dial a restarted node, which limits its unauthenticated connections.
@@ -97,6 +102,8 @@ struct DirectLinks {
         case .holdsVotes(let holds): holdsVotes = holds
         case .closed(let link):
             credentials[link] = nil
+            ends[link] = nil
+            ended.remove(link)
             if let target = dialled.removeValue(forKey: link) { retry(target, &random, now) }
         }
     }
@@ -147,6 +154,19 @@ struct DirectLinks {
     }
 
     mutating func notePolicyChange() { announced = nil }
+
+    /// A former process of the node may only be paused, and must not go on voting when it wakes.
+    mutating func endLinks(with node: UInt8, except run: UInt64) { endLinks { $0 == node && $1 != run } }
+
+    mutating func endAllLinks() { endLinks { _, _ in true } }
+
+    private mutating func endLinks(where isMeant: (_ node: UInt8, _ run: UInt64?) -> Bool) {
+        for (link, end) in ends where isMeant(end.node, end.run) {
+            ends[link] = nil
+            ended.insert(link)
+            notePolicyChange()
+        }
+    }
 }
 
 extension PeerNetwork {
@@ -185,6 +205,8 @@ extension PeerNetwork {
             peers.delayMilliseconds[node] = policies.delayMilliseconds(node)
         }
         peers.helpers = tunnels.helpers
+        peers.votingRight = votingRight
+        peers.revokedLinks = directLinks.ended
         for (link, credentials) in directLinks.credentials where settings.trust.verdict(on: credentials) != .admitted {
             peers.revokedLinks.insert(link)
         }
@@ -200,6 +222,9 @@ extension PeerNetwork {
         greeting.helper = link.helper
         greeting.destination = destination
         greeting.protocolVersion = formatLevel.peerProtocol
+        if links.contains(where: { $0.isEstablished && $0.peer?.node == receiver && $0.runs != nil }) {
+            greeting.run = runs.id
+        }
         link.send(.direct(greeting))
     }
 
@@ -209,6 +234,7 @@ extension PeerNetwork {
         let target = DirectLinks.Target(node: greeting.sender, purpose: greeting.purpose)
         let isLinked = links.contains {
             $0.isEstablished && $0.peer?.node == greeting.sender && $0.peer?.incarnation == greeting.incarnation
+                && $0.runs?.id == greeting.run
         }
         guard isLinked, greeting.clusterID == formation.clusterID,
             greeting.receiver == nodeID,
@@ -229,6 +255,7 @@ extension PeerNetwork {
         if case .open(let opened) = link.sealed?.state { seal = opened }
         detach(link)
         directLinks.credentials[link.number] = link.sealed?.credentials
+        directLinks.ends[link.number] = (greeting.sender, greeting.run)
         let end = LinkEnd(node: greeting.sender, link: link.number)
         let opened = OpenedDirectLink(
             end: end, purpose: target.purpose, isDialler: dialled != nil, helper: link.helper ?? greeting.helper,

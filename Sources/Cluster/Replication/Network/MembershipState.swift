@@ -14,6 +14,8 @@ struct RemovalNotice {
 /// This node's latest write in each partition, and a backlog position after all of them.
 struct LastWrites {
     let stamps: [Stamp]
+    /// By partition, the writes of all authors. This node may have the only copy of some.
+    let versions: [VersionVector]
     let endPosition: UInt64
 }
 

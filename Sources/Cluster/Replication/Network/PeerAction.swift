@@ -29,6 +29,9 @@ public enum PeerAction: Sendable {
     /// Persist this before anything is written under it. `isUnsure`: not every peer has confirmed that the replica id
     /// is unused.
     case keepReplica(PeerIdentity, isUnsure: Bool)
+    case keepRuns(KeptRuns)
+    /// Persist these with the next write.
+    case noteRuns(KeptRuns)
     /// The directory no longer counts as a copy: every write under its replica ids is in it, or known to be lost.
     case keepHome
     /// Sync the log because frames are waiting for it, under any fsync policy.

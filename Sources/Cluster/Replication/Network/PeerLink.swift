@@ -34,6 +34,10 @@ final class PeerLink {
     var peer: PeerIdentity? { didSet { peerReplica = peer?.replica } }
     /// Every frame is checked against it, and reading `peer` copies the whole identity.
     private(set) var peerReplica: Replica?
+    /// The peer's latest statement. Nil if it runs release 0.11.
+    var runs: RunStatement?
+    /// By the id of a later run on the peer's directory: whether the peer has answered a probe since that appeared.
+    var probedRuns: [UInt64: Bool] = [:]
     /// On a link that this node has dialled itself, the IP address and port at which the other end has answered.
     var socketAddress: PeerAddress?
     /// The highest version of the peer protocol that both ends speak, once the handshake has succeeded.

@@ -64,6 +64,7 @@ extension PeerNetwork {
         storedResumePoints = []
         nextResumePointsMilliseconds = 0
         resetMembership()
+        forgetRuns()
         dropClaim()
         for index in targets.indices {
             targets[index].peer = nil

@@ -25,7 +25,8 @@ extension PeerNetwork {
         claims.companions = peers.map(\.identity.incarnation) + storedResumePoints.map(\.incarnation)
         describeData(&claims)
         claims.companions = Set(claims.companions).subtracting([incarnation]).sorted()
-        return Handshake(role, identity: identity, nonce: newNonce(), claims: claims, protocols: spokenProtocols)
+        let nonce = runs.id == nil ? newNonce() : Hello.nonceAnnouncingRuns(UInt64(truncatingIfNeeded: newNonce()))
+        return Handshake(role, identity: identity, nonce: nonce, claims: claims, protocols: spokenProtocols)
     }
 
     var spokenProtocols: ClosedRange<UInt8> { formatLevel.peerProtocol...settings.readableLevel.peerProtocol }
@@ -159,10 +160,14 @@ extension PeerNetwork {
             link.handshake = handshake(.acceptor)
             link.helper = hello.claims.helper
         }
+        if case .runs(let statement) = message { return receive(statement, link, now) }
+        guard checkRuns(before: message, link, now) else { return }
         let dialled = link.handshake.dialled
         let hasProved = link.sealed != nil || dialled != nil
         switch link.handshake.receive(message, facts) {
-        case .send(let answer): link.send(answer)
+        case .send(let answer):
+            if case .hello(let hello) = message, hello.announcesRuns { sendRuns(to: hello.identity, on: link) }
+            link.send(answer)
         case .unrelated: introduce(link)
         case .introduced(let theirs): receive(theirs, link, now)
         case .established(let peer, let welcome): establish(link, peer: peer, welcome: welcome, now: now)
@@ -176,8 +181,29 @@ extension PeerNetwork {
             close(link)
             guard isTheirs, dialled != nil else { return }
             if refusal.code == .nameUsed { noteFork(refusal) }
+            if refusal.code == .otherRunAlive { noteOtherRun(refusal) }
             if refusal.code == .idTaken, formation.isJoining { notify(.mustStartOver(reason: refusal.text)) }
         }
+    }
+
+    /// Returns whether the handshake may take the message.
+    private func checkRuns(before message: LinkMessage, _ link: PeerLink, _ now: Moment) -> Bool {
+        let peer: PeerIdentity? =
+            switch message {
+            case .challenge(let challenge) where link.isUpstream && challenge.claims.clusterID == formation.clusterID:
+                challenge.identity
+            case .consent: link.handshake.challenged
+            case .welcome: link.handshake.dialled
+            default: nil
+            }
+        guard let peer else { return true }
+        let refusal = objection(toRunOf: peer, on: link)
+        if case .challenge = message, link.runs != nil { sendRuns(to: peer, on: link) }
+        guard let refusal else { return true }
+        link.send(.refuse(refusal))
+        if !runs.standing.isExcluded { noteRefusal(refusal, isTheirs: false, isProved: true, link, now) }
+        close(link)
+        return false
     }
 
     /// This node has dialled its own address and received its own hello. Mark the target here, because the dialling end
@@ -197,6 +223,15 @@ extension PeerNetwork {
             // Another node may have this address later.
             targets[target].nextDialMilliseconds =
                 now.monotonicMilliseconds + targets[target].backoff.refused(&random)
+            return
+        }
+        if refusal.code == .probingOtherRun {
+            // This is part of a restart after a loss of power, so it is not logged.
+            guard let target = link.target else { return }
+            targets[target].nextDialMilliseconds = now.monotonicMilliseconds + settings.timing.dialMillisecondsMin
+            guard isTheirs, isProved else { return }
+            targets[target].finding = .refusesAsDuplicate
+            targets[target].complaint = refusal.text
             return
         }
         counters.refusals &+= 1
@@ -238,6 +273,8 @@ extension PeerNetwork {
         if let welcome { link.send(welcome) }
         link.peer = peer.identity
         link.protocolVersion = peer.protocolVersion
+        restateRuns(on: link)
+        noteLinkedRun(link)
         if let holding = peer.holding {
             if link.isUpstream { link.sending.filter.adopt(holding, number: 1) }
             link.receiving.question.sentNumber = 1
@@ -306,8 +343,10 @@ extension PeerNetwork {
 
     /// Persists how far each peer's backlog is durable here, once a second if it has advanced.
     func keepResumePoints(_ now: Moment) {
-        guard node.backlog.log != nil, now.monotonicMilliseconds >= nextResumePointsMilliseconds else { return }
+        guard now.monotonicMilliseconds >= nextResumePointsMilliseconds else { return }
         nextResumePointsMilliseconds = now.monotonicMilliseconds + 1000
+        noteRuns()
+        guard node.backlog.log != nil else { return }
         let points = resumePoints { $0.resumeOnDisk }
         guard points != storedResumePoints else { return }
         storedResumePoints = points
@@ -317,6 +356,7 @@ extension PeerNetwork {
     /// Persists the final resume points, which become valid once the log is synced to its end.
     func keepLastResumePoints() {
         guard node.backlog.log != nil else { return }
+        noteRuns()
         actions.append(.noteResumePoints(resumePoints { $0.resumePosition }, onceSynced: true))
     }
 

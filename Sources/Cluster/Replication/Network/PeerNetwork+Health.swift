@@ -136,6 +136,7 @@ extension PeerNetwork {
     func observe(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
         link.isShutOut = heartbeat.isShutOut
+        noteFence(tick: heartbeat.fenceTick, link)
         // A longer round trip is due to a queue, which may be in either direction.
         let trip = min(detector.roundTrip(with: peer.replica)?.milliseconds ?? 0, 2000)
         let delay = link.receiving.heartbeatDelay.note(unixMilliseconds: heartbeat.unixMilliseconds, now)

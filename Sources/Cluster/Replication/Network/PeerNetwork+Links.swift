@@ -235,7 +235,12 @@ extension PeerNetwork {
             let silence = now.monotonicMilliseconds - link.heardMilliseconds
             if link.peer == nil {
                 let age = now.monotonicMilliseconds - link.openedMilliseconds
-                if age > settings.timing.handshakeMilliseconds { close(link) }
+                guard age > settings.timing.handshakeMilliseconds else { continue }
+                close(link)
+                // A member that has fallen silent must not hold up this node's start with its last refusal.
+                if let target = link.target, targets[target].refusesAsDuplicate {
+                    targets[target].finding = .unreachable
+                }
             } else if silence > settings.timing.linkSilenceMilliseconds, let peer = link.peer {
                 let advice =
                     link.wasPausedForLog
@@ -383,12 +388,14 @@ extension PeerNetwork {
                 fail(link, "too many members")
             }
         case .alive: break
+        case .runs(let statement): receive(statement, link, now)
         case .probe(let sequence, let about):
             if let report = detector.report(on: about, now) {
                 link.send(.probeReply(sequence: sequence, report: report))
             }
         case .probeReply(let sequence, let report):
             guard let peer = link.peer else { return }
+            if link.probedRuns[sequence] != nil { link.probedRuns[sequence] = true }
             detector.learn(sequence: sequence, report, from: peer.replica, now)
             noteWitness(peer.node, of: report, now)
         case .refuse(let refusal):

@@ -5,6 +5,7 @@
 /// messages itself, and passes every other message to the `PeerProtocol` that owns its kind.
 import A2Backlog
 import A2Base
+import A2Consensus
 import A2Execution
 import A2Membership
 import A2NodeState
@@ -68,6 +69,9 @@ public final class PeerNetwork {
     var claimant: ClusterID?
     /// The last member that answered has refused this node's name.
     var isRetired = false
+    var runs: RunState
+    /// Only `Replicator.reviewVotingRight` changes it.
+    var votingRight = VotingRight.withheld { didSet { if votingRight != oldValue { directLinks.notePolicyChange() } } }
 
     var detector: FailureDetector
     var health = HealthWatch()
@@ -94,12 +98,14 @@ public final class PeerNetwork {
         self.settings = settings
         self.node = node
         formatLevel = recovered.formatLevel
+        runs = RunState(recovered)
         incarnation = recovered.incarnation ?? settings.incarnation
         detector = FailureDetector(
             own: node.replica, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
         formation = ClusterFormation(.waiting, settings, ticket: random.next())
         nodeIDs = NodeIDAssignment(promises: recovered.cluster.promises)
         self.random = random
+        if faults.contains(.ignoresRuns) { runs.kept = KeptRuns() }
     }
 
     /// The replica that this node writes as. It changes if the node may have lost its own writes.

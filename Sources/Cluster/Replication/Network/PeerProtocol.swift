@@ -74,6 +74,8 @@ enum PeerEvent {
     case writesBarred
     /// A member is linked to another process with this node's id, or is no longer.
     case duplicateDetected, duplicateGone
+    /// The directory has turned out to be an earlier state of itself, before the node has accepted a write.
+    case rolledBack
 
     // Replication raises these, for protocols whose messages are ordered with the writes.
     /// The upstream has sent the start position of its stream, but no frame yet.

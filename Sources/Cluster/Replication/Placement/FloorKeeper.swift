@@ -41,6 +41,11 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
             announce()
             persist(now)
         case .versionsReported(let report, let link) where !faults.contains(.keepsFloorOfBase): noteOffers(report, link)
+        case .rolledBack:
+            network.holdings.floors = Floors()
+            network.holdings.durableFloors = Floors()
+            network.keepCluster()
+            fallthrough
         case .startedOver:
             offers = [:]
             durable = DurableProgress(Floors())

@@ -70,6 +70,9 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         case .enteredCluster, .membersChanged:
             isViewOutdated = true
             reviewSpread()
+        case .rolledBack:
+            doubt = .forgotten
+            reviewSpread()
         case .planChanged: adoptPlan()
         case .linkEstablished(let link, _): exchange.begin(link, hasDepartures: !replicator.departures.isEmpty)
         case .peerReplaced(let peer): holdings.announced[peer.replica] = nil

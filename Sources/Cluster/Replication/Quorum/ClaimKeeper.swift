@@ -61,7 +61,7 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
             idleTableVersion = nil
             dropped.formUnion(network.holdings.own.held.complement)
         case .planChanged, .enteredCluster: idleTableVersion = nil
-        case .duplicateDetected where replicator.recovery.isAsking: polls.distrustsClaims = true
+        case .duplicateDetected where replicator.recovery.isAsking, .rolledBack: polls.distrustsClaims = true
         default: break
         }
     }

@@ -46,6 +46,9 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     func handle(_ event: PeerEvent, _ now: Moment) {
         switch event {
         case .enteredCluster: startShares(now)
+        case .rolledBack:
+            shares.meters = .lostWithLog
+            startShares(now)
         case .heartbeatDue: reviewShares(now)
         case .holdingsChanged: publishRoster(now)
         case .holdingReceived(let holding, let link): note(holding, link, now)

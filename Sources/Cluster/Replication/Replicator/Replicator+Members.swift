@@ -73,8 +73,9 @@ extension Replicator {
 
     // MARK: leaving
 
-    /// Leaves once the reachable members have all of this node's writes. The others get them from those.
-    func leaveWhenAcknowledged() {
+    /// Leaves once the reachable members have all of this node's writes, and loaded ones have all its data. The others
+    /// get them from those.
+    func leaveWhenAcknowledged(_ now: Moment) {
         guard network.membership.isLeaving else { return }
         // The backlog holds the peers' frames too, so while they write, no acknowledgement reaches its current end.
         guard let awaited = network.membership.lastWrites else { return network.membership.note(findLastWrites()) }
@@ -90,7 +91,9 @@ extension Replicator {
         }
         // A node that has met none of its peers has handed over nothing.
         let isLast = network.members.present.count < 2 && (!network.peers.isEmpty || settings.seeds.isEmpty)
-        guard isTold, isLast || !others.isEmpty && !network.directLinks.holdsVotes else { return }
+        guard isLast || isCovered(now), isTold,
+            isLast || !others.isEmpty && hasOpenedKeyspaces && !network.directLinks.holdsVotes
+        else { return }
         // This node may have the only copy of a departed node's last writes. With a dead member, no departure ends.
         let isDeparturePending = stability.counted.contains { network.members.current($0)?.status.isGone == true }
         if isDeparturePending, !isLast, others.count + 1 == network.members.present.count { return }
@@ -107,8 +110,40 @@ extension Replicator {
 
     private func findLastWrites() -> LastWrites {
         // The stamps are read first: a frame is appended under its partition's lock, so the position then covers them.
-        let stamps = (0..<Slots.partitionCount).map { executor.versions($0)[replica] }
-        return LastWrites(stamps: stamps, endPosition: node.backlog.end)
+        let versions = (0..<Slots.partitionCount).map { executor.versions($0) }
+        return LastWrites(stamps: versions.map { $0[replica] }, versions: versions, endPosition: node.backlog.end)
+    }
+
+    func noteCoverage(_ report: VersionsReport, _ link: PeerLink) {
+        guard let awaited = network.membership.lastWrites else { return }
+        var reported = [VersionVector](repeating: VersionVector(), count: Slots.partitionCount)
+        for entry in report.partitions { reported[entry.partition] = entry.versions }
+        let loaded = report.isComplete ? link.receiving.question.theirs?.complete ?? .all : PartitionSet()
+        link.receiving.coveredPartitions = PartitionSet(
+            loaded.array.filter { reported[$0].covers(awaited.versions[$0]) })
+    }
+
+    /// Whether members that stay have loaded all that this node holds. If not, it asks them again from time to time.
+    ///
+    /// A member that is still loading discards its data if its last source goes away.
+    private func isCovered(_ now: Moment) -> Bool {
+        let others = network.members.present.filter { $0.node != nodeID }
+        let staying = others.filter { !$0.placement.isLeaving }
+        let links = (staying.isEmpty ? others : staying).compactMap { network.downstream(from: $0.replica) }
+        let lacking = links.reduce(network.holdings.own.complete) { $0.subtracting($1.receiving.coveredPartitions) }
+        guard !lacking.isEmpty, !faults.contains(.leavesUncovered) else { return true }
+        guard now.monotonicMilliseconds >= nextCoverageMilliseconds else { return false }
+        nextCoverageMilliseconds = now.monotonicMilliseconds + settings.timing.heartbeatIdleMilliseconds
+        for link in links {
+            link.send(.versionsRequest)
+            guard link.receiving.comparison.isPeerComplete == true else {
+                probe("a leave waits for a member that is loading")
+                continue
+            }
+            // The report makes the member fetch the writes of third nodes that it cannot reach.
+            for upstream in network.upstreams where upstream.peerReplica == link.peerReplica { sendVersions(upstream) }
+        }
+        return false
     }
 
     /// Whether a member has announced that it has all of this node's writes, including those sent as state.

@@ -16,7 +16,9 @@ import A2PeerWire
 extension Replicator {
     /// Whether every write ever made under this replica id is here. Until then, even a clean stop must not mark the
     /// disk as complete.
-    var hasAllOwnWrites: Bool { network.formation.isMember && (!recovery.isAsking || recovery.isWhole) }
+    var hasAllOwnWrites: Bool {
+        network.formation.isMember && (!recovery.isAsking || recovery.isWhole) && network.runs.kept.copy == nil
+    }
 
     /// Closed while the node has no cluster, and until it is sure of its own earlier writes.
     var recoveryGate: WriteGate? {
@@ -37,6 +39,25 @@ extension Replicator {
         spares.discardAll()
     }
 
+    /// The original of a copy may have used the spare ids.
+    func distrustDirectory() {
+        network.markAsCopy()
+        if !faults.contains(.usesSparesOfCopy) { spares.discardAll() }
+    }
+
+    /// A peer that has more of this node's writes than a disk that counts as complete reveals a rollback, even one that
+    /// is too short for the runs to show.
+    func checkOwnWrites(in report: VersionsReport, of peer: PeerIdentity) {
+        guard recovery.isAsking, recovery.isWhole, network.runs.id != nil,
+            report.partitions.contains(where: {
+                network.holdings.own[$0.partition].isComplete
+                    && $0.versions[replica] > executor.versions($0.partition)[replica]
+            })
+        else { return }
+        network.noteRollback(
+            because: "the data directory of this node was rolled back: \(peer.logName) has later writes of it")
+    }
+
     /// The other process with this id is gone, and the peer that knew it is about to report its writes.
     func askAgain(_ now: Moment) {
         recovery.wait(until: now.monotonicMilliseconds + settings.timing.recoveryMilliseconds)
@@ -44,6 +65,7 @@ extension Replicator {
 
     func advanceRecovery(_ now: Moment) {
         if recovery.open() { recoveryGate = nil }
+        if recovery.isCopy, !recovery.isAsking, node[gate: .barred] == nil { settleHomeAlone() }
         guard recovery.isAsking, !network.isDoubted, network.formation.isMember else { return }
         if faults.contains(.noGate) { return openGate(isSure: true, now) }
         // Peers may have received writes of a departed replica since they answered, so they are asked once more.
@@ -72,8 +94,12 @@ extension Replicator {
     private func hasWaitedEnough(_ now: Moment) -> Bool {
         let left = recovery.deadlineMilliseconds - now.monotonicMilliseconds
         if left <= 0 || !recovery.isWhole { return left <= 0 }
-        return left <= settings.timing.recoveryMilliseconds * 9 / 10
+        return hasWaitedBriefly(now)
             || network.targets.allSatisfy { $0.isSelf || $0.isUnreachable || network.isDeserted($0) || hasTold($0) }
+    }
+
+    func hasWaitedBriefly(_ now: Moment) -> Bool {
+        recovery.deadlineMilliseconds - now.monotonicMilliseconds <= settings.timing.recoveryMilliseconds * 9 / 10
     }
 
     private var membersWhoHaveNotTold: [MemberEntry] {
@@ -100,7 +126,13 @@ extension Replicator {
 
     /// No peer has more of this node's writes than its directory does, so that no longer counts as a copy.
     func settleHome() {
+        network.beginServing()
         if recovery.adoptDirectory() { network.actions.append(.keepHome) }
+    }
+
+    /// A node that has no peer to ask accepts writes at once. A copy stays marked as one until its voter files are its own.
+    func settleHomeAlone() {
+        if !recovery.isCopy || hasOpenedKeyspaces { settleHome() }
     }
 
     /// Asks all peers again. One that had lost its own data may have received this node's writes since it answered,
@@ -137,8 +169,8 @@ extension Replicator {
     }
 
     private func openGate(isSure: Bool, _ now: Moment) {
-        // A copy must stay marked as one until its partitions are filling on the disk too.
-        guard network.holdings.pendingPosition == nil else { return }
+        // A copy must stay marked as one until its partitions are filling on the disk too, and its voter files are its own.
+        guard network.holdings.pendingPosition == nil, !recovery.isCopy || hasOpenedKeyspaces else { return }
         let former = replica
         let hasWritten = (0..<Slots.partitionCount).contains { !executor.versions($0)[replica].isZero }
         // An earlier run may have sent writes to a peer, and lost them with the log's tail or with its directory.

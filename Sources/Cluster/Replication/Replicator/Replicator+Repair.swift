@@ -16,6 +16,8 @@ extension Replicator {
     /// Handles a peer's version report.
     func receive(_ report: VersionsReport, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
+        checkOwnWrites(in: report, of: peer)
+        guard link.isEstablished else { return }
         keepFormerPromise(in: report.applied)
         // Until the peer has answered for a new partition, its stream may have skipped frames of it.
         let unstreamed = link.receiving.comparison.coversHolding ? PartitionSet() : network.holdings.own.unconfirmed

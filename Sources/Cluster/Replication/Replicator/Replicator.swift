@@ -1,9 +1,10 @@
 /// The replication protocol: streams this node's frames to its peers, applies theirs, and repairs what is missing.
 ///
 /// The two directions are in `+Sending` and `+Receiving`, fences and cuts in `+Stability`, state transfer in `+Repair`,
-/// the first load in `+Loading`, and the recovery of the node's own writes in `+Recovery`. The values in `States` own the
-/// phases and their transitions.
+/// the first load in `+Loading`, the recovery of the node's own writes in `+Recovery`, and that of its votes in `+Votes`.
+/// The values in `States` own the phases and their transitions.
 import A2Base
+import A2Consensus
 import A2Execution
 import A2Keyspace
 import A2Membership
@@ -51,6 +52,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var postponed = PartitionSet()
     var flushedBytesInTurn = 0
     var repair = RepairPlan()
+    /// When a leaving node next asks its peers what they have.
+    var nextCoverageMilliseconds = Int64.min
     /// Set when the process is about to end.
     var handOver: FinalDelivery?
 
@@ -83,6 +86,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         let (cut, settleCut) = executor.commonCuts()
         stability.resume(cut: cut, settleCut: settleCut)
         recovery.hadPeers = network.hasEverMet
+        recovery.membersAtStart = Set(network.members.present.map(\.node)).subtracting([nodeID])
         if network.formation.isJoining { recovery.doubtDisk() }
     }
 
@@ -97,7 +101,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         // A restored directory has no member table.
         let wasStandalone =
             !network.members.replicas.isEmpty && !recovery.isCopy && !recovery.isUnsure && executor.isStandalone
-        if recovery.isCopy, !faults.contains(.usesSparesOfCopy) { spares.discardAll() }
+        if recovery.isCopy { distrustDirectory() }
         network.resumeDraining()
         network.admitThisNode()
         // The process may have stopped between taking a new replica id and leaving the previous one.
@@ -116,7 +120,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         } else if asks, network.formation.isJoining || !faults.contains(.noGate) {
             startRecovery(now)
         } else {
-            settleHome()
+            reviewVotingRight(now)
+            settleHomeAlone()
         }
         if !network.formation.isDeparted { network.noteOwnEntry(now) }
         network.notify(.enteredCluster)
@@ -134,8 +139,9 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         if !staged.isEmpty { staged.discard(executor) { network.link($0) == nil || !mayStage(in: $1) } }
         askForStates(now)
         checkLoading(now)
+        reviewVotingRight(now)
         advanceRecovery(now)
-        leaveWhenAcknowledged()
+        leaveWhenAcknowledged(now)
         if exchange(&executor.hasMetWaiters, with: false) {
             acknowledger.waitersMilliseconds = now.monotonicMilliseconds
         }
@@ -216,6 +222,11 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
             stopRefusingClock()
         case .duplicateDetected: noteDuplicate()
         case .duplicateGone: askAgain(now)
+        case .rolledBack:
+            recovery.noteRollback()
+            distrustDirectory()
+            network.votingRight = .withheld
+        case .versionsReported(let report, let link): noteCoverage(report, link)
         default: break
         }
     }

@@ -114,6 +114,10 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let keepsGivenSpares = ReplicatorFaults(rawValue: 1 << 16)
     /// A copied directory uses the spare ids of its original.
     public static let usesSparesOfCopy = ReplicatorFaults(rawValue: 1 << 17)
+    /// A node says nothing about its runs, and checks nobody's.
+    public static let ignoresRuns = ReplicatorFaults(rawValue: 1 << 29)
+    /// A node leaves although no loaded member has its data.
+    public static let leavesUncovered = ReplicatorFaults(rawValue: 1 << 30)
 }
 
 extension Replicator {

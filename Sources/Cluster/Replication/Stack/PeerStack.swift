@@ -190,7 +190,8 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.barWrites("this node is leaving the cluster and rejects writes")
         if mayWrite { quotas.bequeathBudgets(now) }
         network.log(
-            .notice, "this node is leaving the cluster: it rejects writes and sends its remaining ones to the members")
+            .notice,
+            "this node is leaving the cluster: it rejects writes, and waits until loaded members have all its data")
     }
 
     private func goodbye(_ now: Moment) {

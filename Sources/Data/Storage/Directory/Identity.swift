@@ -1,9 +1,12 @@
 /// The identity file: a node's ids and its clock lease. It is the only file overwritten in place, about once a second.
 ///
 ///     preamble(16) capacity(8) crc(4), zeros to 4096; then two copies, each `capacity` bytes apart
-///     copy      sequence(8) length(4) crc(4), then `length` bytes of payload
+///     copy      sequence(8) length(4) crc(4), then `length` bytes of payload, then the annex if there is one
 ///     payload   node(4) replica(4) incarnation(16) lease(8) ending(1) logPosition(8)
 ///               clusterLength(4) cluster blobLength(4) blob
+///     annex     length(4) crc(4), then `length` bytes of `KeptRuns`; the checksum continues that of the copy
+///
+/// Release 0.11 neither reads nor writes the annex. Its writes change the copy's checksum, which voids an earlier one.
 ///
 /// A renewal writes one copy, syncs, writes the other, and syncs. So a crash tears at most one copy, and at rest both
 /// are equal: later corruption of one never restores an earlier lease. The copy with the higher sequence wins. When the
@@ -31,6 +34,8 @@ public struct Identity: Equatable, Sendable {
     public var logPosition: UInt64 = 0
     /// The member table, in its own encoding.
     public var members: [UInt8] = []
+    /// The runs of this node and of its peers, in their own encoding.
+    public var runs: [UInt8] = []
     /// No file of the directory has a higher one.
     public var formatLevel = FormatLevel.base
 
@@ -187,7 +192,7 @@ enum IdentityFormat {
 
     /// Room for a payload twice as large, in whole pages, so that no write touches both copies.
     static func capacity(for identity: Identity) -> Int {
-        let bytes = (256 + identity.clusterName.utf8.count + identity.members.count) * 2
+        let bytes = (256 + identity.clusterName.utf8.count + identity.members.count + identity.runs.count) * 2
         return (bytes + 4095) & ~4095
     }
 
@@ -199,7 +204,12 @@ enum IdentityFormat {
         identity.encode(to: &out)
         out.patch(littleEndian: UInt32(out.count - start - copyHeadBytes), at: start + 8)
         // The checksum's own field counts as zero.
-        out.patch(littleEndian: checksum(out.view.dropFirst(start)), at: start + 12)
+        let crc = checksum(out.view.dropFirst(start))
+        out.patch(littleEndian: crc, at: start + 12)
+        guard !identity.runs.isEmpty else { return }
+        out.append(littleEndian: UInt32(identity.runs.count))
+        out.append(littleEndian: identity.runs.withView { checksum($0, continuing: crc) })
+        out.append(identity.runs)
     }
 
     static func replace(
@@ -257,6 +267,10 @@ enum IdentityFormat {
                 .damaged, path, at: headerBytes, "neither of its two copies can be read", advice: Advice.wholeDirectory)
         }
         newest.identity.formatLevel = level
+        // A crash can tear the annex of a copy whose payload is whole.
+        if newest.identity.runs.isEmpty {
+            newest.identity.runs = [first, second].compactMap { $0?.identity.runs }.first { !$0.isEmpty } ?? []
+        }
         return (newest.identity, newest.sequence, capacity)
     }
 
@@ -272,8 +286,15 @@ enum IdentityFormat {
         }
         let payload = bytes.slice(copyHeadBytes, length)
         guard checksum(payload, continuing: crc) == bytes.word32(at: 12).littleEndian,
-            let identity = Identity(payload)
+            var identity = Identity(payload)
         else { return nil }
+        var annex = ByteReader(bytes.dropFirst(copyHeadBytes + length))
+        let annexLength = Int(annex.littleEndian(UInt32.self))
+        let annexCRC = annex.littleEndian(UInt32.self)
+        let runs = annex.view(annexLength)
+        if annex.isValid, checksum(runs, continuing: bytes.word32(at: 12).littleEndian) == annexCRC {
+            identity.runs = runs.array
+        }
         return (identity, sequence)
     }
 }

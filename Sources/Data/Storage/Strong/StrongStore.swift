@@ -223,7 +223,7 @@ public final class StrongStore {
             }
             reply(slot, .draftWritten(draft: number, failure: failure))
         case .removeDraft: slot.writer?.removeDraft()
-        case .open(let newVoter, let label): try open(slot, newVoter: newVoter, label: label)
+        case .open(let newVoter, let label, let right): try open(slot, newVoter: newVoter, label: label, right: right)
         case .remove:
             slot.writer = nil
             slot.unsyncedWriteCount = 0
@@ -253,19 +253,21 @@ public final class StrongStore {
         return true
     }
 
-    private func open(_ slot: Slot, newVoter: VoterID, label: [UInt8]?) throws(StorageError) {
+    private func open(_ slot: Slot, newVoter: VoterID, label: [UInt8]?, right: VotingRight) throws(StorageError) {
         try sync(slot)
         slot.writer = nil
         let paths = StrongPaths(slot.keyspace, in: directory)
         let folder = try read(paths, slot, newVoter: newVoter)
         // A killed process may have renamed the folder without syncing the directory.
         try disk.syncDirectory(paths.root)
-        if folder.isCopy {
+        // A restored folder has the id 0.
+        let keepsID = right == .inherited ? folder.voter.rawValue != 0 : right == .granted && !folder.isCopy
+        let voter = keepsID ? folder.voter : newVoter
+        if folder.isCopy || voter != folder.voter { try VoterFile.write(voter, paths, on: disk) }
+        if voter != folder.voter {
             probe("a voter's folder is a copy")
-            try VoterFile.write(newVoter, paths, on: disk)
             reply(slot, .warning("\(paths.folder) is a copy, so this node continues as another voter. \(Self.advice)"))
         }
-        let voter = folder.isCopy ? newVoter : folder.voter
         let writer = try StrongWriter(folder, voter: voter, on: disk, segmentBytes: segmentBytes)
         writer.retention = retention
         if let label { try writer.setLabel(label) }

@@ -97,7 +97,7 @@ extension Node {
             .writesWithoutMemory: memory.writesRefused.load(ordering: .relaxed),
             .uncertainWrites: uncertainStrong + uncertainSpread + report.quorumUncertainWrites,
             .forks: report.forks, .framesAhead: report.framesAhead, .divergedKeys: report.divergedKeys,
-            .clusterConflicts: report.clusterConflicts,
+            .clusterConflicts: report.clusterConflicts, .supersededContacts: report.supersededContacts,
             .blockingLoadMicroseconds: memory.tier?.statistics.blockingMicroseconds ?? 0,
         ]
     }

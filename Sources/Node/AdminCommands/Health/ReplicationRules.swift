@@ -8,6 +8,7 @@ import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2Options
+import A2PeerWire
 
 let replicationRules: [FindingRule] = [
     FindingRule(
@@ -170,7 +171,25 @@ let replicationRules: [FindingRule] = [
         code: "history-forked", severity: .critical, timing: .lingering(seconds: 300),
         meaning: "Two nodes have written under one identity, or a node has lost writes that it had sent.",
         nextStep: "check that no two nodes share a node-id or a copied data directory; see which: a2 console :events"
-    ) { .when($0.recent[.forks] > 0, "a peer's writes conflict with its earlier ones") },
+    ) { facts in
+        guard facts.recent[.forks] > 0 else { return [] }
+        let process = facts.cluster.excludedProcess
+        guard !process.isEmpty else { return [Observation(evidence: "a peer's writes conflict with its earlier ones")] }
+        return [
+            Observation(
+                evidence: "\(process) has written on a clone or an outdated copy of that node's data directory",
+                nextStep: "move its clients to other nodes, and \(Refusal.rejoinAdvice); see: a2 help replace")
+        ]
+    },
+    FindingRule(
+        code: "node-cloned", severity: .warning, timing: .lingering(seconds: 5),
+        meaning: "A process runs on a clone or an outdated copy of a member's data directory. The members refuse it.",
+        nextStep: "if the original machine runs, stop that process. Otherwise restart it; see: a2 help replace"
+    ) { facts in
+        .when(
+            facts.recent[.supersededContacts] > 0,
+            "\(facts.cluster.excludedProcess) runs on a clone or an outdated copy of that node's data directory")
+    },
     FindingRule(
         code: "other-cluster", severity: .critical, timing: .after(seconds: 12),
         meaning: "The node keeps meeting a node that has founded another cluster. Their data does not merge.",

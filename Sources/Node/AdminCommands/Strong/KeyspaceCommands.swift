@@ -60,11 +60,11 @@ let keyspaceCommands: [Command] = [
                     "Hands a keyspace over to a voter and keeps it there. With AUTO the owner follows the traffic.",
                 since: "0.9.0", group: "a2", handler: owner),
             Command(
-                name: "RECOVER", arity: 4,
+                name: "RECOVER", arity: -3,
                 impact: .endangers("continues from one copy, which may lack acknowledged writes"), flags: changing,
-                arguments: "name FORCE",
+                arguments: "name [FORCE]",
                 summary:
-                    "Continues a keyspace from the best log in reach after its quorum is lost for good. Acknowledged writes that are missing or unreadable there are lost.",
+                    "Continues a keyspace from the best log in reach after its quorum is lost for good. Acknowledged writes that are missing or unreadable there are lost. The reply names that log and says what is lost, as far as that is known. Without FORCE it says so in an error, and changes nothing.",
                 since: "0.9.0", group: "a2", complexity: "O(N) for N bytes of snapshot and log.",
                 conflict: "run it on one node only", handler: recover),
             Command(
@@ -230,8 +230,9 @@ private func voters(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func recover(_ call: inout Invocation) throws(CommandError) {
-    guard call.arguments.isWord(3, "force") else { throw .syntax }
-    call.effect = .host(.keyspaces(.recover(try call.openKeyspace())))
+    let isTrial = call.arguments.count == 3
+    guard isTrial || call.arguments.count == 4 && call.arguments.isWord(3, "force") else { throw .syntax }
+    call.effect = .host(.keyspaces(.recover(try call.openKeyspace(), isTrial: isTrial)))
 }
 
 // MARK: Reports

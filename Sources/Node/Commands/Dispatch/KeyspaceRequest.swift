@@ -12,7 +12,8 @@ public enum KeyspaceRequest: Sendable {
     /// An adoption that releases the keyspaces which it covers.
     case replace(KeyspaceDefinition)
     case change(KeyspaceID, KeyspaceChange)
-    case recover(KeyspaceID)
+    /// A trial only says what a recovery would lose.
+    case recover(KeyspaceID, isTrial: Bool = false)
     case release(KeyspaceID, pauseMilliseconds: Int)
     case drop(name: String)
 }

@@ -18,6 +18,7 @@ public struct RecoveredState: Sendable {
     /// The directory is a copy. The original may have been written since, under replica ids unknown to it.
     public var isCopy: Bool
     public var meters: Meters
+    public var runs = KeptRuns()
     public var formatLevel = FormatLevel.base
     /// Release 0.9 was the last to run on the directory.
     public var isConverted = false

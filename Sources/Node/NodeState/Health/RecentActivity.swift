@@ -23,7 +23,7 @@ public struct ConnectionFailure: Equatable, Sendable {
 public struct RecentActivity: Sendable {
     public enum Counter: CaseIterable, Sendable {
         case commands, forwardedRequests, connections, loopCPUMicroseconds, writesWithoutMemory, uncertainWrites
-        case forks, framesAhead, divergedKeys, clusterConflicts, blockingLoadMicroseconds
+        case forks, supersededContacts, framesAhead, divergedKeys, clusterConflicts, blockingLoadMicroseconds
         case hits, misses, evictions
     }
 

@@ -128,6 +128,10 @@ public struct ClusterReport: Sendable {
     public var duplicates: UInt64 = 0
     public var gaps: UInt64 = 0
     public var forks: UInt64 = 0
+    /// Handshakes of a process that is a clone of a member, or runs on an outdated directory, and has not written.
+    public var supersededContacts: UInt64 = 0
+    /// Describes the last process that was counted there or in `forks`; empty for none.
+    public var excludedProcess = ""
     public var framesHeldBytes = 0
     public var framesAhead: UInt64 = 0
     public var statesJoined: UInt64 = 0

@@ -53,6 +53,8 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
     private let replyLimit = Atomic<Int>(0)
     /// The number of keys in the latest reply from each keyspace, which is newer than the owner's periodic summary.
     private let heardCounts = Guarded<[KeyspaceID: (index: Int, keys: Int)]>([:])
+    /// The node has once had all its keyspaces and votes. One that is created later does not make it unready.
+    fileprivate let hasStarted = Atomic<Bool>(false)
     public let noQuorumErrors = Atomic<Int>(0)
     public let uncertainErrors = Atomic<Int>(0)
     public let retries = Atomic<Int>(0)
@@ -121,6 +123,35 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
         var summary = (status?.summary ?? []).withView(KeyspaceSummary.init(decoding:))
         if let heard = heardCounts.withLock({ $0[id] }), heard.index > summary.index { summary.keys = heard.keys }
         return summary
+    }
+}
+
+extension Node {
+    /// For each open keyspace of the catalog, its status, or nil until this process has opened its folder.
+    public var statusesOfOpenKeyspaces: [KeyspaceStatus?] {
+        let open = cluster.keyspaces.contents.catalog.entries.filter { $0.isOpen && $0.isLive && $0.firstVoters != nil }
+        guard !open.isEmpty else { return [] }
+        let statuses = process.keyspaceStatuses()
+        return open.map { entry in
+            statuses.dropFirst(statuses.countLeading { $0.keyspace < entry.id }).first.flatMap {
+                $0.keyspace == entry.id ? $0 : nil
+            }
+        }
+    }
+
+    /// The operator replaces the next voter as soon as this node is ready. Call once the node has the catalog.
+    var keyspaceObstacle: String? {
+        if cluster.keyspaces.hasStarted.load(ordering: .relaxed) { return nil }
+        let statuses = statusesOfOpenKeyspaces
+        // A full disk can keep a folder from opening, and has a finding of its own.
+        if statuses.contains(where: { $0 == nil }) {
+            return diskGate == nil ? "LOADING This node is opening its strong keyspaces; see A2.KEYSPACE LIST" : nil
+        }
+        if statuses.contains(where: { $0?.isRegainingVote == true }) {
+            return "LOADING This node is catching up with its strong keyspaces; see A2.KEYSPACE LIST"
+        }
+        cluster.keyspaces.hasStarted.store(true, ordering: .relaxed)
+        return nil
     }
 }
 

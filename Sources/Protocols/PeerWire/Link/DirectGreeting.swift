@@ -3,7 +3,7 @@
 /// The dialler sends it, and the acceptor answers with its own. The acceptor then stays silent until the dialler has
 /// sent more, so that no later byte arrives while the connection changes hands.
 ///
-///     protocol(1) cluster(16) sender(1) incarnation(16) receiver(1) purpose(2) helper(1) destination(1)
+///     protocol(1) cluster(16) sender(1) incarnation(16) receiver(1) purpose(2) helper(1) destination(1) [run(8)]
 import A2Base
 
 public enum LinkPurpose: Hashable, Comparable, Sendable {
@@ -28,6 +28,8 @@ public struct DirectGreeting: Equatable, Sendable {
     public var helper: UInt8?
     /// In place of a link with the receiver, the sender wants a tunnel to this member; see `Tunnels`.
     public var destination: UInt8?
+    /// The id of the sender's run, if the two have exchanged `RunStatement`s.
+    public var run: UInt64?
 
     public init(clusterID: ClusterID, sender: UInt8, incarnation: UInt128, receiver: UInt8) {
         self.clusterID = clusterID
@@ -46,6 +48,7 @@ public struct DirectGreeting: Equatable, Sendable {
         purpose = LinkPurpose(number: reader.littleEndian(UInt16.self))
         helper = reader.nodeID()
         destination = reader.nodeID()
+        if !reader.isAtEnd { run = reader.littleEndian(UInt64.self) }
     }
 
     func encode(to out: inout ByteBuffer) {
@@ -57,5 +60,6 @@ public struct DirectGreeting: Equatable, Sendable {
         out.append(littleEndian: purpose.number)
         out.append(helper ?? 0)
         out.append(destination ?? 0)
+        if let run { out.append(littleEndian: run) }
     }
 }

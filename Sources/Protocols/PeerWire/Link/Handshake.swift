@@ -85,6 +85,11 @@ public struct Handshake: Sendable {
         if case .welcomeAwaited(let identity, _, _) = state { identity } else { nil }
     }
 
+    /// The dialler, once it has named this cluster and has been sent the challenge.
+    public var challenged: PeerIdentity? {
+        if case .consentAwaited(let hello, _) = state { hello.identity } else { nil }
+    }
+
     /// The dialler's first message; nil for the acceptor.
     public mutating func start() -> LinkMessage? {
         guard role == .dialler, case .start = state else { return nil }

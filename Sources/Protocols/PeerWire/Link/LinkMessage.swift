@@ -23,6 +23,8 @@ public enum LinkMessage: Equatable {
     case introduction(Introduction)
     /// In place of the handshake, between members that open a direct link.
     case direct(DirectGreeting)
+    /// Sent only to a process that understands it; see `Hello.announcesRuns`.
+    case runs(RunStatement)
 
     // From the upstream.
     /// Consecutive frames from the backlog, and the backlog position after the last complete one. The last frame may be
@@ -84,7 +86,7 @@ public enum LinkMessage: Equatable {
 
 public enum MessageKind: UInt8, Sendable, CaseIterable {
     case hello = 1
-    case challenge, consent, welcome, refuse, greeting, proof, introduction, direct
+    case challenge, consent, welcome, refuse, greeting, proof, introduction, direct, runs
     case frames = 16
     case jumped, heartbeat, acknowledgement, piece, interest, publish, entrance, quotas, reads, health
     case acknowledgementRequest, relay, compressed
@@ -204,6 +206,10 @@ public enum RefusalCode: UInt8, Sendable, CaseIterable {
     case nameUsed
     /// The joiner's assigned id belongs to another name, or its name is retired.
     case idTaken
+    /// The member is linked with another run on the same directory, and waits for it to answer a probe.
+    case probingOtherRun
+    /// That run has answered.
+    case otherRunAlive
 }
 
 public struct Refusal: Error, Equatable, Sendable {

@@ -62,6 +62,7 @@ extension LinkMessage {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: return handshake(kind, &reader)
         case .introduction: return reader.introduction().map { .introduction($0) }
         case .direct: return DirectGreeting(&reader).map { .direct($0) }
+        case .runs: return RunStatement(&reader).map { .runs($0) }
         case .frames:
             let position = reader.littleEndian(UInt64.self)
             return .frames(position: position, frames: reader.rest())

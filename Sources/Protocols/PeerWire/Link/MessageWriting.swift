@@ -100,6 +100,7 @@ extension ByteBuffer {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: appendHandshake(message)
         case .introduction(let introduction): append(introduction)
         case .direct(let greeting): greeting.encode(to: &self)
+        case .runs(let statement): statement.encode(to: &self)
         case .frames(let position, let frames):
             append(littleEndian: position)
             append(frames)
@@ -396,6 +397,7 @@ extension LinkMessage {
         case .refuse: .refuse
         case .introduction: .introduction
         case .direct: .direct
+        case .runs: .runs
         case .frames: .frames
         case .acknowledgementRequest: .acknowledgementRequest
         case .relay: .relay

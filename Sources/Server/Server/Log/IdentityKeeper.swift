@@ -37,6 +37,9 @@ final class IdentityKeeper: @unchecked Sendable {
     private var isAtHome: Bool
     /// It has a lock of its own, so that the peer thread does not wait for a write of the file.
     private let newResumePoints = Guarded<[HandshakeFacts.ResumePoint]?>(nil)
+    private let newRuns = Guarded<KeptRuns?>(nil)
+    /// This process is not among the runs in the file yet.
+    private var isRunUnrecorded = false
     private var lastResumePoints: [HandshakeFacts.ResumePoint]?
     private var leaseLength = LeaseLength()
     /// The last trusted lead of the wall clock over the monotonic clock.
@@ -61,7 +64,7 @@ final class IdentityKeeper: @unchecked Sendable {
         kept = KeptReplication(self.file.identity.members) ?? KeptReplication()
         kept.hasBookedMeters = false
         let home = self.file.home
-        isCopy = kept.home != 0 && kept.home != home
+        isCopy = kept.home != 0 && kept.home != home || KeptRuns(self.file.identity.runs).copy != nil
         isAtHome = !isCopy
         let monotonic = SystemClock.monotonicMilliseconds
         clockOffsetMilliseconds = SystemClock.wallMilliseconds - monotonic
@@ -82,7 +85,7 @@ final class IdentityKeeper: @unchecked Sendable {
             // If stamps follow a peer's clock that is ahead, most of the lease is used up between two checks.
             let isEnough =
                 lease >= now + leaseLength.milliseconds / 2 && lease >= latest + Self.leaseMillisecondsAhead * 3 / 4
-            if !isEnough || ending != nil && ending != file.identity.ending {
+            if !isEnough || isRunUnrecorded || ending != nil && ending != file.identity.ending {
                 lease = max(lease, usualLease(nowMilliseconds: now, latestMilliseconds: latest))
                 try write {
                     $0.leaseUnixMilliseconds = max(UInt64(lease), $0.leaseUnixMilliseconds)
@@ -149,6 +152,32 @@ final class IdentityKeeper: @unchecked Sendable {
         }
     }
 
+    /// Adds this process to the directory's runs. The first renewal of the lease writes that.
+    func beginRun(latestWriteTick: UInt64) -> KeptRuns {
+        lock.withLock { _ in
+            var runs = KeptRuns(file.identity.runs)
+            let lease = Int64(clamping: file.identity.leaseUnixMilliseconds)
+            // A copy that was made file by file can have a log that is newer than its lease.
+            let base = max(UInt64(max(lease - Stamp.epochMilliseconds, 0)) << Stamp.counterBits, latestWriteTick)
+            runs.begin(DirectoryRun(id: max(Entropy.seed, 1), baseTick: base))
+            if isCopy, runs.copy == nil {
+                let hasMetPeers = kept.members.contains { UInt32($0.node) != file.identity.owner.node }
+                runs.copy = KeptRuns.Copy(hasAllVotes: file.identity.ending == .clean || !hasMetPeers)
+            }
+            note(runs)
+            isRunUnrecorded = true
+            return runs
+        }
+    }
+
+    /// They are persisted with the next write.
+    func note(_ runs: KeptRuns) { newRuns.withLock { $0 = runs } }
+
+    func keep(_ runs: KeptRuns) throws(StorageError) {
+        note(runs)
+        try change { _ in }
+    }
+
     func note(_ places: [LogPlace]) { lock.withLock { _ in kept.places = places } }
 
     func noteMetersBooked() { lock.withLock { _ in kept.hasBookedMeters = true } }
@@ -194,6 +223,8 @@ final class IdentityKeeper: @unchecked Sendable {
     private func write(_ body: (inout Identity) -> Void) throws(StorageError) {
         var identity = file.identity
         if let points = newResumePoints.withLock({ $0.take() }) { kept.resumePoints = points }
+        if let runs = newRuns.withLock({ $0.take() }) { identity.runs = runs.encoded }
+        isRunUnrecorded = false
         body(&identity)
         if isAtHome { kept.home = file.home }
         identity.members = kept.encoded

@@ -118,6 +118,10 @@ final class LogControl: Sendable {
         do throws(StorageError) { try keeper.keep(level) } catch { die(error) }
     }
 
+    func keep(_ runs: KeptRuns) {
+        do throws(StorageError) { try keeper.keep(runs) } catch { die(error) }
+    }
+
     func keepHome() {
         do throws(StorageError) { try keeper.keepHome() } catch { die(error) }
     }

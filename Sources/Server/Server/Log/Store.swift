@@ -4,6 +4,7 @@ import A2Backlog
 import A2Base
 import A2Commands
 import A2Execution
+import A2Keyspace
 import A2NodeState
 import A2OS
 import A2Options
@@ -180,6 +181,10 @@ final class Store: Sendable {
         if found.log.repair == nil, isAsLeft { notePlaces(found.log, shared.node.backlog) }
         report(found.start, log: found.log, load: load, shared: shared)
         var recovered = try past(found.log)
+        let writes = (0..<Slots.partitionCount).map {
+            shared.node.partitions[$0].pointee.causal.latestStamp(of: replica)
+        }
+        recovered.runs = keeper.beginRun(latestWriteTick: (writes.max() ?? .zero).tick)
         recovered.formatLevel = keeper.formatLevel
         recovered.isConverted = identity.formatLevel < .base
         return recovered

@@ -221,6 +221,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                     shared.log?.keeper.note(points, onceSynced: onceSynced)
                 case .keepCluster(let cluster): shared.log?.keep(cluster)
                 case .keepReplica(let own, let isUnsure): shared.log?.keep(own, isUnsure: isUnsure)
+                case .keepRuns(let runs): shared.log?.keep(runs)
+                case .noteRuns(let runs): shared.log?.keeper.note(runs)
                 case .keepHome: shared.log?.keepHome()
                 case .syncLog: shared.log?.mailbox.post(.sync)
                 case .noteMemberAway(let isAway): shared.log?.note(isMemberAway: isAway)

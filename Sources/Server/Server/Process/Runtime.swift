@@ -150,7 +150,8 @@ final class Runtime {
 
     /// Loads the node from its directory. Call before `start`.
     func recover() throws(StoreFailure) {
-        guard let store else { return }
+        // A node without a disk cannot be cloned, but needs a run to take part in the checks of its peers.
+        guard let store else { return recovered.runs.begin(DirectoryRun(id: max(Entropy.seed, 1), baseTick: 0)) }
         // Only the end of the log shows whether the cluster follows a Redis server.
         shared.node.listeners.audience.followedDatabases = .max
         let progress = LoadProgress()

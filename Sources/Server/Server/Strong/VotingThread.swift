@@ -39,6 +39,7 @@ final class VotingThread {
         consensus = ConsensusNode(
             node: node, region: region, isDurable: isDurable, settings: settings,
             random: SeededRandom(seed: Entropy.seed))
+        consensus.take(.votingRight(.withheld))
         links = DirectLinkTable(for: .votes, peerThread: control.host.peers, logger: control.host.logger)
         poller = try Poller(capacity: 64)
         try poller.add(control.mailbox.wakeUp.descriptor, token: Self.wakeUpToken, for: .read)
@@ -85,6 +86,7 @@ final class VotingThread {
             case .link(let link): links.adopt(link, poller, now: now)
             case .peers(let peers):
                 consensus.take(.members(peers.members))
+                consensus.take(.votingRight(peers.votingRight))
                 links.follow(peers)
             }
         }

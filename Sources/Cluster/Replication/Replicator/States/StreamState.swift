@@ -106,5 +106,7 @@ extension PeerLink {
         /// The earliest time for the next version request.
         var nextLeadMilliseconds: Int64 = 0
         var question = HoldingQuestion()
+        /// While this node leaves: the partitions of which the peer has loaded everything that is here.
+        var coveredPartitions = PartitionSet()
     }
 }

@@ -33,6 +33,8 @@ struct WriteRecovery {
     private(set) var isCopy = false
     /// The persisted member table lists other nodes.
     var hadPeers = false
+    /// The other nodes that were members in that table.
+    var membersAtStart: Set<UInt8> = []
     /// An earlier run's fence: the node writes nothing with a tick at or below this.
     private(set) var promisedTick: UInt64 = 0
     /// A peer cannot resume this node's stream before this position, because the stream lacks recovered writes.
@@ -84,6 +86,11 @@ struct WriteRecovery {
 
     mutating func doubtDisk() {
         if disk == .whole { disk = .unknown }
+    }
+
+    mutating func noteRollback() {
+        doubtDisk()
+        isCopy = true
     }
 
     mutating func noteComeBack() {

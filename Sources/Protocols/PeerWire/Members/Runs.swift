@@ -1,0 +1,200 @@
+/// The runs of a data directory, by which members tell a restart from a clone or a rollback.
+///
+/// Each process that starts on a directory is a *run*. A directory lists its last runs, each with the end of the clock
+/// lease that it found. No earlier run has issued a fence beyond that lease. So a member that holds such a fence knows
+/// that the directory lacks a part of its own past.
+import A2Base
+
+public struct DirectoryRun: Equatable, Sendable {
+    /// Random, and not zero.
+    public var id: UInt64
+    /// The run continues everything that the node did up to this tick of its clock.
+    public var baseTick: UInt64
+
+    public static let keptCountMax = 8
+
+    public init(id: UInt64, baseTick: UInt64) {
+        self.id = id
+        self.baseTick = baseTick
+    }
+}
+
+/// What a member has seen of the runs on another node's directory.
+public struct RunRecord: Equatable, Sendable {
+    public var incarnation: UInt128
+    /// The last run that has sent a fence, after its predecessors. Empty before the first fence.
+    public var runs: [DirectoryRun] = []
+    /// That run's latest fence.
+    public var fenceTick: UInt64 = 0
+    /// The id of the last run that has linked without calling its directory a copy; zero for none.
+    public var linkedRun: UInt64 = 0
+
+    public init(incarnation: UInt128) { self.incarnation = incarnation }
+
+    public func isOf(_ incarnation: UInt128) -> Bool { Incarnation.isOfOneDirectory(self.incarnation, incarnation) }
+
+    /// The tick after which `others` do not continue the recorded runs; nil if they do.
+    public func divergenceTick(from others: [DirectoryRun]) -> UInt64? {
+        guard let oldest = runs.first, let first = others.first, others.last?.id != runs.last?.id else { return nil }
+        guard let shared = others.lastIndex(where: { other in runs.contains { $0.id == other.id } }),
+            let place = runs.lastIndex(where: { $0.id == others[shared].id })
+        else {
+            // The lists are short, so the last shared run may have dropped out of either.
+            guard fenceTick > first.baseTick else { return nil }
+            return (others.last { $0.baseTick <= oldest.baseTick } ?? first).baseTick
+        }
+        // The shared run is still alive, although a clone has taken its place.
+        guard shared + 1 < others.count else { return runs[min(place + 1, runs.count - 1)].baseTick }
+        let base = others[shared + 1].baseTick
+        return place + 1 < runs.count || fenceTick > base ? base : nil
+    }
+
+    /// Whether the two members have followed different runs, of which neither continues the other.
+    public func contradicts(_ other: RunRecord) -> Bool {
+        guard isOf(other.incarnation), let own = runs.last, let theirs = other.runs.last else { return false }
+        return own.id != theirs.id && own.baseTick < other.fenceTick
+            && theirs.baseTick < fenceTick
+    }
+}
+
+/// A process describes its run before its challenge or its consent, and on every link when its standing changes.
+public struct RunStatement: Equatable, Sendable {
+    public enum Standing: UInt8, Sendable, CaseIterable {
+        /// The process has accepted no write and sent no fence yet.
+        case starting
+        /// As `starting`, on a directory that may lack later writes. It collects them from all members.
+        case copy
+        case running
+        /// Another process has taken this one's place, so it links with no member.
+        case superseded
+        /// As `superseded`, and both processes have written.
+        case forked
+
+        public var isExcluded: Bool { self == .superseded || self == .forked }
+    }
+
+    public var standing: Standing
+    /// The sender's run, after its predecessors. Never empty.
+    public var runs: [DirectoryRun]
+    /// Only in a handshake. Except for the receiver's, each has only its last run.
+    public var records: [RunRecord]
+
+    public init(_ standing: Standing, runs: [DirectoryRun], records: [RunRecord] = []) {
+        self.standing = standing
+        self.runs = runs
+        self.records = records
+    }
+
+    public var id: UInt64? { runs.last?.id }
+
+    init?(_ reader: inout ByteReader) {
+        guard let standing = Standing(rawValue: reader.byte()), let runs = reader.runs(), !runs.isEmpty,
+            let records = reader.runRecords()
+        else { return nil }
+        self.init(standing, runs: runs, records: records)
+    }
+
+    func encode(to out: inout ByteBuffer) {
+        out.append(standing.rawValue)
+        out.append(runs)
+        out.append(records)
+    }
+}
+
+/// The part of a node's identity file that is about runs.
+public struct KeptRuns: Equatable, Sendable {
+    /// The directory may lack later writes of its node, until every member has answered.
+    public struct Copy: Equatable, Sendable {
+        /// The tick of the node's latest write before it began to collect the others; nil until that is known.
+        public var latestWriteTick: UInt64?
+        /// As far as is known, no vote was cast under this directory's voter ids that its files do not show.
+        public var hasAllVotes: Bool
+
+        public init(hasAllVotes: Bool) { self.hasAllVotes = hasAllVotes }
+    }
+
+    /// This process' run, after its predecessors.
+    public var runs: [DirectoryRun] = []
+    public var records: [RunRecord] = []
+    public var copy: Copy?
+
+    public init() {}
+
+    /// Bytes that cannot be read count as none, because a missing run or record never excludes a process.
+    public init(_ bytes: [UInt8]) {
+        bytes.withView { view in
+            var reader = ByteReader(view)
+            guard let runs = reader.runs(), let records = reader.runRecords(), let isCopy = reader.flag() else {
+                return
+            }
+            self.runs = runs
+            self.records = records
+            guard isCopy else { return }
+            copy = Copy(hasAllVotes: reader.flag() == true)
+            if reader.flag() == true { copy?.latestWriteTick = reader.littleEndian(UInt64.self) }
+        }
+    }
+
+    public var encoded: [UInt8] {
+        var out = ByteBuffer()
+        out.append(runs)
+        out.append(records)
+        out.append(UInt8(copy == nil ? 0 : 1))
+        guard let copy else { return out.array }
+        out.append(UInt8(copy.hasAllVotes ? 1 : 0))
+        out.append(UInt8(copy.latestWriteTick == nil ? 0 : 1))
+        if let tick = copy.latestWriteTick { out.append(littleEndian: tick) }
+        return out.array
+    }
+
+    public mutating func begin(_ run: DirectoryRun) { runs = runs.suffix(DirectoryRun.keptCountMax - 1) + [run] }
+}
+
+extension Hello {
+    /// Release 0.11 refuses both longer messages and unknown ones, but ignores the contents of a nonce. So a dialler
+    /// says with the nonce's upper half that it understands `RunStatement`.
+    private static let runsMark: UInt64 = 0x7275_6E73_2030_3132
+
+    public static func nonceAnnouncingRuns(_ random: UInt64) -> UInt128 { UInt128(runsMark) << 64 | UInt128(random) }
+
+    public var announcesRuns: Bool { nonce >> 64 == Self.runsMark }
+}
+
+extension ByteBuffer {
+    fileprivate mutating func append(_ runs: [DirectoryRun]) {
+        append(varint: runs.count)
+        for run in runs {
+            append(littleEndian: run.id)
+            append(littleEndian: run.baseTick)
+        }
+    }
+
+    fileprivate mutating func append(_ records: [RunRecord]) {
+        append(varint: records.count)
+        for record in records {
+            append(littleEndian: record.incarnation)
+            append(record.runs)
+            append(littleEndian: record.fenceTick)
+            append(littleEndian: record.linkedRun)
+        }
+    }
+}
+
+extension ByteReader {
+    fileprivate mutating func runs() -> [DirectoryRun]? {
+        list(atMost: DirectoryRun.keptCountMax) {
+            DirectoryRun(id: $0.littleEndian(UInt64.self), baseTick: $0.littleEndian(UInt64.self))
+        }
+    }
+
+    fileprivate mutating func runRecords() -> [RunRecord]? {
+        list { reader -> RunRecord? in
+            var record = RunRecord(incarnation: reader.littleEndian(UInt128.self))
+            guard let runs = reader.runs() else { return nil }
+            record.runs = runs
+            record.fenceTick = reader.littleEndian(UInt64.self)
+            record.linkedRun = reader.littleEndian(UInt64.self)
+            return record
+        }
+    }
+}
