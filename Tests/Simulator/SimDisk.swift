@@ -29,6 +29,7 @@ public final class SimDisk: Disk {
         var pending: [Change] = []
         var exclusiveHolder: Int32?
         var sharedHolders: Set<Int32> = []
+        var home: UInt64 = 0
     }
 
     private enum NameChange {
@@ -68,7 +69,20 @@ public final class SimDisk: Disk {
     public var syncLies = false
     public private(set) var operationCount = 0
 
-    public init(seed: UInt64) { random = SeededRandom(seed: seed) }
+    /// Stands for the inode and the creation time of the last new file. Nil on a file system that tells neither.
+    private var lastHome: UInt64?
+
+    public init(seed: UInt64, revealsCopies: Bool = false) {
+        random = SeededRandom(seed: seed)
+        if revealsCopies { lastHome = seed >> 8 }
+    }
+
+    private func newFile() -> Node {
+        let node = Node()
+        lastHome? += 1
+        node.home = lastHome ?? 0
+        return node
+    }
 
     private static func parent(_ path: String) -> String {
         guard let slash = path.utf8.lastIndex(of: UInt8(ascii: "/")), slash > path.startIndex else { return "/" }
@@ -129,7 +143,7 @@ public final class SimDisk: Disk {
             guard opening != .reading, opening != .writing, directories.contains(Self.parent(path)) else {
                 throw StorageError.system("open", path, errno: StorageError.noEntry)
             }
-            node = Node()
+            node = newFile()
             names[path] = node
             nameChanges.append(.link(path, node))
         }
@@ -189,7 +203,7 @@ public final class SimDisk: Disk {
         try node(file, path).current.count
     }
 
-    public func home(_ file: DiskFile) -> UInt64 { 0 }
+    public func home(_ file: DiskFile) -> UInt64 { handles[file.number]?.home ?? 0 }
 
     public func read(
         _ file: DiskFile, at offset: Int, into bytes: UnsafeMutablePointer<UInt8>, count: Int, path: String
@@ -377,6 +391,43 @@ public final class SimDisk: Disk {
         }
     }
 
+    /// What a snapshot of the volume holds: the same files, as a loss of power would leave them.
+    public func volumeSnapshot(seed: UInt64) -> SimDisk {
+        let image = SimDisk(seed: seed)
+        var twins: [ObjectIdentifier: Node] = [:]
+        func twin(_ node: Node) -> Node {
+            let twin = twins[ObjectIdentifier(node)] ?? Node()
+            twins[ObjectIdentifier(node)] = twin
+            twin.durable = node.durable
+            twin.pending = node.pending
+            twin.home = node.home
+            return twin
+        }
+        image.names = names.mapValues(twin)
+        image.durableNames = durableNames.mapValues(twin)
+        image.directories = directories
+        image.durableDirectories = durableDirectories
+        image.nameChanges = nameChanges.map { change in
+            switch change {
+            case .link(let path, let node): .link(path, twin(node))
+            case .rename(let old, let new, let node): .rename(old, new, twin(node))
+            case .unlink, .directory: change
+            }
+        }
+        image.lastHome = lastHome.map { _ in seed >> 8 }
+        image.crash()
+        return image
+    }
+
+    /// Another disk with a copy of each file.
+    public func copyOfFiles(seed: UInt64) -> SimDisk {
+        let copy = SimDisk(seed: seed, revealsCopies: lastHome != nil)
+        copy.directories = directories
+        copy.durableDirectories = directories
+        for path in paths { copy.setBytes(bytes(of: path), of: path) }
+        return copy
+    }
+
     // MARK: For tests
 
     public var paths: [String] { names.keys.sorted() }
@@ -390,7 +441,7 @@ public final class SimDisk: Disk {
             durableNames[path] = nil
             return
         }
-        let node = names[path] ?? Node()
+        let node = names[path] ?? newFile()
         node.current = bytes
         node.durable = bytes
         node.pending = []

@@ -27,7 +27,7 @@ public enum RawFile {
     public static func length(_ file: Int32) -> Int { simulated?.length(file) ?? Int(a2_file_length(file)) }
 
     /// Identifies the file by inode and creation time, so a copy differs. 0 if unknown.
-    public static func home(_ file: Int32) -> UInt64 { a2_file_home(file) }
+    public static func home(_ file: Int32) -> UInt64 { simulated?.home(file) ?? a2_file_home(file) }
 
     /// Bytes read, 0 at the end of the file.
     public static func read(

@@ -50,6 +50,7 @@ public protocol SystemCalls: AnyObject {
 
     func open(_ path: String, for opening: RawFile.Opening) -> Int32
     func length(_ file: Int32) -> Int
+    func home(_ file: Int32) -> UInt64
     func read(_ file: Int32, at offset: Int?, into bytes: UnsafeMutablePointer<UInt8>, count: Int) -> Int
     /// Appends if there is no offset.
     func write(_ file: Int32, _ bytes: ByteView, at offset: Int?) -> Int

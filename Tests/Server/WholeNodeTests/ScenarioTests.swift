@@ -1,5 +1,7 @@
 /// Whole nodes under several workloads and faults at once. A2_RUNS sets the number of random scenarios.
 import A2Base
+import A2CRDT
+import A2Consensus
 import A2Execution
 import A2Replication
 import A2TestSupport
@@ -59,6 +61,10 @@ import Testing
         "leave": Mutations().adding(ServerFaults.repliesBeforeMembersAreDurable),
         "stale-home": Mutations().adding(ReplicatorFaults.servesBeforeCatchingUp).adding(
             RoutingFaults.acceptsLaggingHome),
+        "runs": Mutations().adding(ReplicatorFaults.ignoresRuns),
+        "own-writes": Mutations().adding(Faults.assumesOwnWrites),
+        "last-copy": Mutations().adding(ReplicatorFaults.leavesUncovered),
+        "ready-voter": Mutations().adding(ConsensusFaults.skipsRegaining),
         "lease": Mutations().adding(ServerFaults.leaseFollowsAnyClock),
     ]
 

@@ -1,4 +1,5 @@
-/// Random scenarios for as long as A2_SECONDS asks, from A2_SEED on.
+/// Random scenarios for as long as A2_SECONDS asks, from A2_SEED on. A2_SIM_FAULTS, such as "clone,rollback", skips those
+/// that have none of these faults.
 ///
 /// Each seed gets a process, because a killed node leaks its heap, and so that a trap is reported with its seed.
 import A2OS
@@ -10,14 +11,20 @@ import Testing
 
 @Suite(.needsDebugBuild) struct WholeNodeSoakTests {
     @Test("Whole nodes keep the guarantees for as long as asked", .enabled(if: Search.seconds != nil))
-    func soak() async {
+    func soak() async throws {
         let end = SystemClock.monotonicMilliseconds + Int64((Search.seconds ?? 0) * 1000)
         let first = Search.seed ?? 1000
         var next = first
         var reached: Set<String> = []
         var combined: Set<String> = []
         var simulatedMilliseconds: Int64 = 0
+        var judgedCount = 0
+        let names = TestEnvironment.variable("A2_SIM_FAULTS")?.split(separator: ",")
+        let wanted = Fault.allCases.filter { names?.contains("\($0)"[...]) ?? true }
+        try #require(wanted.count == names?.count ?? wanted.count, "A2_SIM_FAULTS must name cases of Fault")
         while SystemClock.monotonicMilliseconds < end {
+            while !wanted.contains(where: Scenario(randomFrom: next).has) { next += 1 }
+            judgedCount += 1
             let result = await #expect(
                 processExitsWith: .success, observing: [\.standardOutputContent], "A2_SEED=\(next)"
             ) { [seed = next as UInt64] in
@@ -34,7 +41,8 @@ import Testing
             next += 1
         }
         print(
-            "seeds \(first)..<\(next) of whole nodes were judged, in \(simulatedMilliseconds / 1000) simulated seconds")
+            "\(judgedCount) of the seeds \(first)..<\(next) of whole nodes were judged, in \(simulatedMilliseconds / 1000) simulated seconds"
+        )
         // The soak of the single modules may be running in this process.
         for name in ProbeList.unreached() where !reached.contains(name) { print("never reached: \(name)") }
         let possible = Set((0..<3000).flatMap { Scenario(randomFrom: $0).featurePairs })

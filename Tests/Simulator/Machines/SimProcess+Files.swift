@@ -61,6 +61,8 @@ extension SimProcess {
         result { try disk(of: descriptor).length(file(descriptor), path: "") }
     }
 
+    public func home(_ descriptor: Int32) -> UInt64 { disk(of: descriptor).home(file(descriptor)) }
+
     public func read(_ descriptor: Int32, at offset: Int?, into bytes: UnsafeMutablePointer<UInt8>, count: Int) -> Int {
         let start = offset ?? readPositions[descriptor] ?? 0
         let count = result {

@@ -19,6 +19,8 @@ enum Fault: CaseIterable, Sendable {
     case replace
     /// A machine is lost for good, and nobody expels its node.
     case lose
+    /// See `SimulatedCluster+Machines`.
+    case clone, olderCopy, rollback, moveDirectory, replaceInTurn, leaveBesideJoiner
     case brokenLink, resetConnections, slowLink, lossyLink, narrowLink
     /// Single connections stall, so that what they carry is overtaken by all else.
     case lateMessages
@@ -41,10 +43,12 @@ enum Fault: CaseIterable, Sendable {
     static let orderly: [Fault] = [.restart, .snapshot, .changeOwner, .reweigh, .join, .leave] + operations
     static let operations: [Fault] = [.flush, .undo, .setting, .rotation, .upgrade]
     static let clocks: [Fault] = [.clockStep, .clockLeap, .clockBehind]
+    /// These end with the loss of a disk, or of its recent contents.
+    static let diskLosses: [Fault] = [.replace, .olderCopy, .rollback, .replaceInTurn, .leaveBesideJoiner]
+    /// These take all that the guarantees allow, so no other fault overlaps them.
+    static let exclusive: [Fault] = [.blackout, .expel, .clone, .moveDirectory] + diskLosses
     /// These may happen during another fault.
-    static let transient = allCases.filter {
-        !orderly.contains($0) && ![.interruptedLeave, .expel, .replace, .lose, .blackout].contains($0)
-    }
+    static let transient = allCases.filter { !(orderly + exclusive + [.interruptedLeave, .lose]).contains($0) }
     /// These may happen at a probe.
     static let strikes: [Fault] = [.kill, .powerLoss, .restart, .pause, .isolation]
 }
@@ -102,6 +106,11 @@ extension SimulatedCluster {
         case .expel: expel(node, afterMilliseconds: milliseconds)
         case .replace: replace(node)
         case .lose: lose(node)
+        case .clone: runClone(of: node, milliseconds: milliseconds)
+        case .olderCopy, .rollback: setBack(node, isInPlace: fault == .rollback, milliseconds: milliseconds)
+        case .moveDirectory: moveDirectory(of: node)
+        case .replaceInTurn: replaceInTurn(from: node)
+        case .leaveBesideJoiner: leaveBesideJoiner(node)
         case .kill, .powerLoss: crash([node], losesPower: fault == .powerLoss) { pass(milliseconds: milliseconds) }
         case .blackout: crash(members, losesPower: true) { pass(milliseconds: 100) }
         case .pause: pause(node) { pass(milliseconds: milliseconds) }
@@ -242,7 +251,11 @@ extension SimulatedCluster {
     /// Anti-entropy repairs a divergence, which would hide it.
     func checkCounters(of node: SimulatedNode) {
         let info = info(node, "everything")
-        for name in ["a2_keys_diverged", "a2_forks"] { expect(info[name] == "0", "node \(node.id) reports \(name)") }
+        // An isolated clone writes even without clients, to keep up its quotas and streams. Its contacts count as forks.
+        let hasForkedClone = clones.contains { $0.hasLogged("accepts writes") && $0.hasLogged("has written since") }
+        for name in ["a2_keys_diverged"] + (hasForkedClone ? [] : ["a2_forks"]) {
+            expect(info[name] == "0", "node \(node.id) reports \(name)")
+        }
     }
 
     // MARK: Membership
@@ -303,9 +316,12 @@ extension SimulatedCluster {
         }
     }
 
+    var survivesDiskLoss: Bool {
+        layout.copies != 1 && members.count > (layout.hasKeyspace ? 2 : 1) && (!layout.hasKeyspace || lostCount == 0)
+    }
+
     func replace(_ node: SimulatedNode) {
-        guard layout.copies != 1, members.count > (layout.hasKeyspace ? 2 : 1), !layout.hasKeyspace || lostCount == 0
-        else { return }
+        guard survivesDiskLoss else { return }
         awaitPlacement()
         pass(milliseconds: 2000)
         crash([node], losesPower: true) {

@@ -40,7 +40,7 @@ extension Scenario {
         if clients.count * layout.regions.reduce(0, +) > 12 { thinkMilliseconds = 300 }
     }
 
-    private func has(_ fault: Fault) -> Bool { faults.joined().contains { $0.fault == fault } }
+    func has(_ fault: Fault) -> Bool { faults.joined().contains { $0.fault == fault } }
 
     private static func layout(_ dice: inout Dice) -> Layout {
         var layout = Layout(regions: [dice.pick([1, 2, 2, 3, 3, 4])])
@@ -83,8 +83,7 @@ extension Scenario {
         }
         for _ in 0..<dice.pick([2, 3, 4, 6]) {
             var group = [incident(dice.pick(first))]
-            // These take all that the guarantees allow.
-            if !isOrderly, ![.blackout, .expel, .replace].contains(group[0].fault) {
+            if !isOrderly, !Fault.exclusive.contains(group[0].fault) {
                 let other = dice.pick(overlapping)
                 // Two wrong clocks can confirm each other, which a2-replication(7) leaves to the operator.
                 let hasTwoClocks = [other, group[0].fault].allSatisfy(Fault.clocks.contains)
@@ -121,7 +120,11 @@ extension Scenario {
         faults =
             [[Incident(.lose, at: .node(1))]]
             + faults.map {
-                [.reweigh, .leave, .interruptedLeave, .expel].contains($0[0].fault)
+                [
+                    .reweigh, .leave, .interruptedLeave, .expel, .olderCopy, .rollback, .moveDirectory,
+                    .leaveBesideJoiner,
+                ]
+                .contains($0[0].fault)
                     ? [Incident(.replace, at: $0[0].target)] : $0
             }
     }
@@ -130,7 +133,8 @@ extension Scenario {
         let nodeCount = layout.regions.reduce(0, +)
         let keepsCRDTKeys = layout.evictionPolicy?.hasPrefix("allkeys") != true
         // A conversion needs every member, and its keyspace a quorum.
-        let converts = keepsCRDTKeys && !has(.lose) && (nodeCount > 2 || !has(.replace)) && dice.chance(percent: 35)
+        let keepsQuorum = nodeCount > 2 || !Fault.diskLosses.contains(where: has)
+        let converts = keepsCRDTKeys && !has(.lose) && keepsQuorum && dice.chance(percent: 35)
         var services = (keepsCRDTKeys ? [layout.crdtService] : []) + (layout.hasKeyspace ? [.strong] : [])
         if converts { services.append(.converted) }
         var choices: [Clients] =

@@ -30,6 +30,8 @@ final class SimulatedNode {
     /// Until when its bookings of quotas may be dated by a clock that was far behind.
     var misdatedUntilMilliseconds: Int64 = -1
     var latestPause: ClosedRange<Int64>?
+    /// The node whose disk and configuration this machine has got.
+    var original: SimulatedNode?
     /// Of all its processes.
     var log: [String] = []
 
@@ -69,6 +71,8 @@ final class SimulatedCluster {
     /// Runs on the thread of the node that has reached the probe.
     var onProbe: ((SimulatedNode, String) -> Void)?
     private(set) var nodes: [SimulatedNode] = []
+    /// Machines that were started from the image of a node. They are no members, and have no clients.
+    var clones: [SimulatedNode] = []
     private let scheduler: SimScheduler
     private let mutations: Mutations
     private var clients: SimProcess?
@@ -90,7 +94,7 @@ final class SimulatedCluster {
         }
         Invariants.observe(cluster.fail, during: cluster.scheduler.run)
         cluster.clients?.kill()
-        for node in cluster.nodes {
+        for node in cluster.nodes + cluster.clones {
             node.process?.kill()
             node.machine.disk = SimDisk(seed: 0)
         }
@@ -164,7 +168,7 @@ final class SimulatedCluster {
 
     // MARK: Nodes
 
-    subscript(id: Int) -> SimulatedNode { nodes[id - 1] }
+    subscript(id: Int) -> SimulatedNode { clones.first { $0.id == id } ?? nodes[id - 1] }
 
     var members: [SimulatedNode] { nodes.filter(\.isMember) }
 
@@ -189,13 +193,18 @@ final class SimulatedCluster {
     }
 
     func replaceDisk(of node: SimulatedNode) {
-        node.machine.disk = SimDisk(seed: newSeed())
+        node.machine.disk = SimDisk(seed: newSeed(), revealsCopies: true)
         try? node.machine.disk.makeDirectory("/tmp", permissions: 0)
         node.machine.disk.setBytes(Array("the secret of a simulated cluster".utf8), of: "/secret")
     }
 
     /// The log and the backlog are small, so that a short run fills them. OpenSSL has its own entropy, so TLS is off.
     private func arguments(of node: SimulatedNode) -> [String] {
+        if let original = node.original {
+            return arguments(of: original).filter { !$0.hasPrefix("--bind=") } + [
+                "--bind=\(node.machine.host)", "--advertise=\(original.machine.host):16379",
+            ]
+        }
         var options = [
             node.name.map { "name=" + $0 } ?? "node-id=\(node.id)", "region=r\(node.region)",
             "bind=\(node.machine.host)", "peer-port=16379",
@@ -237,7 +246,8 @@ final class SimulatedCluster {
             expect(
                 !["impossible", "malformed"].contains(where: line.contains), "node \(node.id) rejects a peer: \(line)")
             expect(
-                !line.hasPrefix("<3>") || expectedErrors.contains(where: line.contains), "node \(node.id) logs \(line)")
+                !line.hasPrefix("<3>") || node.original != nil || expectedErrors.contains(where: line.contains),
+                "node \(node.id) logs \(line)")
         }
         process.onExit = { [self] in expect(node.isAskedToStop && $0 == 0, "node \(node.id) exits with \($0)") }
         process.onProbe = { [self] in onProbe?(node, $0.description) }
@@ -288,6 +298,7 @@ final class SimulatedCluster {
     }
 
     /// Repeats the commands until none fails.
+    @discardableResult
     func ask(_ node: SimulatedNode, _ commands: [[String]]) -> [ReplyValue] {
         let client = client(node.id)
         if layout.consistency != "local" { client.setup = [["A2.CONSISTENCY", "LOCAL"]] }

@@ -1,0 +1,244 @@
+/// Machines that are cloned, disks that are rolled back or moved, and nodes that are replaced in a hurry.
+import A2CRDT
+import A2Consensus
+import A2RESP
+import A2RESPClient
+import A2Replication
+import A2Simulator
+import A2TestSupport
+import Testing
+
+extension SimulatedCluster {
+    fileprivate func awaitLog(of node: SimulatedNode, _ text: String) {
+        wait(milliseconds: 20_000) { node.hasLogged(text) ? nil : "node \(node.id) does not log \(text)" }
+    }
+
+    fileprivate func awaitHealth(at id: Int, naming code: String) {
+        wait(milliseconds: 20_000) {
+            ask(self[id], "A2.HEALTH").leaves.contains(code) ? nil : "node \(id) does not report \(code)"
+        }
+    }
+
+    /// The voter id of a node in the keyspace, as node 1 sees it.
+    fileprivate func voter(of id: Int) -> String? {
+        ask(self[1], "A2.KEYSPACE INFO s")["voters"]?.elements?.first { $0["node"]?.integer == Int64(id) }?["id"]?.text
+    }
+
+    /// Returns a snapshot of the volume, after which the node has written the key "later".
+    fileprivate func outdatedSnapshot(of node: SimulatedNode) -> SimDisk {
+        let snapshot = node.machine.disk.volumeSnapshot(seed: newSeed())
+        pass(milliseconds: Self.noticedRollbackMillisecondsMin)
+        ask(node, "SET later original")
+        pass(milliseconds: 1000)
+        return snapshot
+    }
+}
+
+@Suite(.longRunning, .needsDebugBuild) struct MachineImageTests {
+    private static let durabilities = ["always", "everysec"]
+
+    @Test("A clone is refused beside its original, and no client notices it", arguments: durabilities)
+    func clone(fsync: String) {
+        simulate(Layout(fsync: fsync, hasKeyspace: true)) { cluster in
+            cluster.serving([.ledger, .linearizable], thinkMilliseconds: 300) {
+                let clone = cluster.makeClone(of: cluster[1])
+                cluster.start(clone)
+                cluster.awaitLog(of: clone, "another process runs as node 1")
+                cluster.expect("SET k v", at: clone.id, gives: "READONLY another process")
+                cluster.expect(cluster.client(clone.id).call("GET s:k").isError, "the clone reads a strong key")
+                cluster.awaitHealth(at: 2, naming: "node-cloned")
+                cluster.expect(!clone.hasLogged("continues as replica"), "the clone has taken a replica id")
+                clone.process?.losePower()
+            }
+        }
+    }
+
+    @Test("The writes of an isolated clone stay on it, also if it restarts", arguments: [false, true])
+    func isolatedClone(isOriginalLost: Bool) {
+        simulate(Layout()) { cluster in
+            let clone = cluster.makeClone(of: cluster[1])
+            cluster.cutting(cluster.paths(clone)) {
+                cluster.start(clone)
+                cluster.ask(clone, "SET k clone")
+                cluster.pass(milliseconds: SimulatedCluster.noticedRollbackMillisecondsMin)
+                cluster.ask(cluster[1], "SET k original")
+                cluster.pass(milliseconds: 1000)
+                if isOriginalLost { cluster.stop(cluster[1]) }
+                cluster.stop(clone)
+                cluster.start(clone)
+                cluster.pass(milliseconds: 1000)
+            }
+            cluster.awaitHealth(at: 2, naming: "history-forked")
+            cluster.expect("SET k v", at: clone.id, gives: "READONLY")
+            cluster.expect("GET k", at: clone.id, gives: "clone")
+            for id in 2...3 { cluster.expect("GET k", at: id, gives: "original") }
+        }
+    }
+
+    @Test("A restart after a crash or a loss of power is not taken for a clone") func restart() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            let voter = cluster.voter(of: 2)
+            for losesPower in [true, false] {
+                let milliseconds = cluster.milliseconds { cluster.crash([cluster[2]], losesPower: losesPower) }
+                cluster.expect(milliseconds < 1000, "the node is ready after \(milliseconds) ms")
+            }
+            cluster.expect(cluster.voter(of: 2) == voter, "the node has lost its vote")
+        }
+    }
+
+    @Test("Counters are right after a node has started on an earlier state", arguments: [false, true])
+    func counters(isInPlace: Bool) {
+        simulate(Layout(regions: [1, 1, 1]), mutation: Faults.assumesOwnWrites, symptom: "counters") { cluster in
+            for path in cluster.paths(cluster[1], cluster[2]) { path.delayMicroseconds = 200_000 }
+            let keys = (0..<60).map { "count:\($0)" }
+            var expected = keys.map { _ in 0 }
+            func count(at ids: [Int], rounds: Int) {
+                for _ in 0..<rounds {
+                    for id in ids {
+                        let picked = (0..<4).map { _ in cluster.random(below: keys.count) }
+                        cluster.ask(cluster[id], picked.map { ["INCR", keys[$0]] })
+                        for index in picked { expected[index] += 1 }
+                    }
+                    cluster.pass(milliseconds: 100)
+                }
+            }
+            count(at: [1, 2, 3], rounds: 20)
+            let disk = cluster[3].machine.disk
+            let earlier = isInPlace ? disk.volumeSnapshot(seed: 1) : disk.copyOfFiles(seed: 1)
+            count(at: [1, 2, 3], rounds: 50)
+            cluster.stop(cluster[3])
+            cluster[3].machine.disk = earlier
+            // The frames of the peers arrive long before the states with the node's own writes.
+            for id in 1...2 { cluster.network.path(from: 3, to: id).delayMicroseconds = 80_000 }
+            cluster.start(cluster[3])
+            count(at: [1, 2], rounds: 20)
+            cluster.awaitReady([cluster[3]])
+            count(at: [1, 2, 3], rounds: 5)
+            cluster.pass(milliseconds: 3000)
+            for node in cluster.members {
+                let sums = cluster.ask(node, keys.map { ["INCRBY", $0, "0"] }).map(\.integer)
+                let wrongCount = zip(sums, expected).count { $0 != Int64($1) }
+                cluster.expect(wrongCount == 0, "node \(node.id) has \(wrongCount) wrong counters")
+                cluster.checkCounters(of: node)
+            }
+        }
+    }
+
+    @Test("A rollback is noticed by peers that have restarted since, and ends the node's vote") func rollback() {
+        simulate(Layout(hasKeyspace: true), mutation: ReplicatorFaults.ignoresRuns, symptom: "not noticed") { cluster in
+            let voter = cluster.voter(of: 3)
+            let snapshot = cluster.outdatedSnapshot(of: cluster[3])
+            for node in cluster.members { cluster.stop(node) }
+            cluster[3].machine.disk = snapshot
+            for id in 1...2 { cluster.start(cluster[id]) }
+            cluster.awaitReady([cluster[1], cluster[2]])
+            cluster.start(cluster[3])
+            cluster.awaitReady([cluster[3]])
+            cluster.expect(cluster[3].hasLogged("was rolled back"), "the rollback is not noticed")
+            cluster.expect("GET later", at: 3, gives: "original")
+            cluster.expect(cluster.voter(of: 3) != voter, "the node votes with the promises of the snapshot")
+            cluster.restart(cluster[3])
+            cluster.expect(cluster[3].log.count { $0.contains("was rolled back") } == 1, "it is noticed again")
+        }
+    }
+
+    @Test("Members that hold two histories of a node do not merge them") func twoSides() {
+        simulate(Layout()) { cluster in
+            cluster.expectedErrors = ["two histories"]
+            cluster.stop(cluster[2])
+            let snapshot = cluster.outdatedSnapshot(of: cluster[3])
+            for id in [1, 3] { cluster.stop(cluster[id]) }
+            cluster[3].machine.disk = snapshot
+            for id in 2...3 { cluster.start(cluster[id]) }
+            cluster.ask(cluster[3], "SET {later}too rolled-back")
+            cluster.pass(milliseconds: 2000)
+            cluster.stop(cluster[3])
+            cluster.start(cluster[1])
+            cluster.awaitHealth(at: 1, naming: "history-forked")
+            cluster.expect("GET later", at: 1, gives: "original")
+            cluster.expect("GET {later}too", at: 2, gives: "rolled-back")
+        }
+    }
+
+    @Test("A directory that is moved keeps its votes", arguments: [[1], [2], [1, 1], [3]])
+    func move(regions: [Int]) {
+        simulate(Layout(regions: regions, hasKeyspace: true)) { cluster in
+            for node in cluster.members {
+                cluster.ask(node, "INCR s:moves")
+                let voter = cluster.voter(of: node.id)
+                cluster.moveDirectory(of: node)
+                cluster.expect(cluster.ask(node, "GET s:moves").text == "\(node.id)", "a strong write is lost")
+                cluster.restart(node)
+                cluster.expect(cluster.voter(of: node.id) == voter, "node \(node.id) has lost its vote")
+            }
+        }
+    }
+
+    @Test("The copy of a stopped node has no vote if the original has run since") func outdatedMove() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            let voter = cluster.voter(of: 3)
+            var copy = cluster[3].machine.disk
+            cluster.restart(cluster[3]) { copy = copy.copyOfFiles(seed: 1) }
+            cluster.restart(cluster[3]) { cluster[3].machine.disk = copy }
+            cluster.expect(cluster.voter(of: 3) != voter, "the node votes with the promises of the copy")
+        }
+    }
+
+    @Test("The last node with the data does not leave before the other has loaded it") func leave() {
+        simulate(Layout(regions: [2]), mutation: ReplicatorFaults.leavesUncovered, symptom: "LOADING") { cluster in
+            cluster.ask(cluster[1], (0..<500).map { ["SET", "key:\($0)", "v"] })
+            cluster.awaitEqualData()
+            for path in cluster.paths(cluster[1]) { path.delayMicroseconds = 200_000 }
+            cluster.leaveBesideJoiner(cluster[2])
+            cluster.expect("DBSIZE", at: 1, gives: "500")
+        }
+    }
+
+    @Test("Voters that are replaced as soon as the last is ready keep the strong keys") func replacement() {
+        simulate(Layout(hasKeyspace: true), mutation: ConsensusFaults.skipsRegaining, symptom: "NOQUORUM") { cluster in
+            let keys = (0..<40).map { "s:\($0)" }
+            cluster.ask(cluster[1], keys.map { ["SET", $0, String(repeating: $0, count: 2000)] })
+            for node in cluster.members { for path in cluster.paths(node) { path.bytesPerMillisecond = 100 } }
+            cluster.replaceInTurn(from: cluster[1])
+            cluster.expect(cluster.ask(cluster[1], [["EXISTS"] + keys])[0].integer == 40, "strong keys are lost")
+        }
+    }
+
+    @Test("A distant successor gets its vote although the near voters keep committing") func distantSuccessor() {
+        simulate(Layout(hasKeyspace: true), mutation: ConsensusFaults.ignoresRoundTrip, symptom: "ready") { cluster in
+            let voter = cluster.voter(of: 3)
+            cluster.ask(cluster[1], "A2.KEYSPACE OWNER s 1")
+            cluster.stop(cluster[3])
+            cluster.replaceDisk(of: cluster[3])
+            for path in cluster.paths(cluster[3]) { path.delayMicroseconds = 150_000 }
+            cluster.writing(
+                at: 1, everyMilliseconds: 30, { _ in ["INCR s:k"] },
+                during: {
+                    cluster.start(cluster[3])
+                    cluster.awaitReady([cluster[3]])
+                    cluster.expect(cluster.voter(of: 3) != voter, "the successor is ready without a vote")
+                })
+        }
+    }
+
+    @Test("Without a quorum a new node becomes ready, and RECOVER says what it loses") func recover() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.ask(cluster[1], "SET s:k v")
+            cluster.pass(milliseconds: 1000)
+            for id in 2...3 { cluster.stop(cluster[id]) }
+            for id in 2...3 {
+                cluster.replaceDisk(of: cluster[id])
+                cluster.start(cluster[id])
+            }
+            cluster.awaitReady(cluster.members)
+            let preview = cluster.client(2).call("A2.KEYSPACE RECOVER s").errorText ?? ""
+            cluster.expect("GET s:k", at: 1, gives: "NOQUORUM")
+            for account in [preview, cluster.ask(cluster[2], "A2.KEYSPACE RECOVER s FORCE").text ?? ""] {
+                let isComplete =
+                    account.contains("continues from the log of") && account.contains("voters on nodes 2, 3")
+                cluster.expect(isComplete, "RECOVER says \(account)")
+            }
+            cluster.expect(cluster.ask(cluster[1], "GET s:k").text == "v", "the strong key is lost")
+        }
+    }
+}
