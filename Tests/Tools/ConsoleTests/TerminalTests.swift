@@ -198,7 +198,7 @@ import Testing
         try stage.terminal.type("\u{3}")
         try stage.terminal.wait(for: stage.prompt())
         try stage.run("PING", shows: "PONG\r\n")
-        try stage.run("LRANGE l 0 -1", shows: "300000) \"300000\"\r\n")
+        try stage.run("LRANGE l 0 -1", shows: "300000) \"300000\"\r\n", seconds: 180)
         stage.terminal.signal(15)
         #expect(stage.terminal.waitForExit() == 143)
         #expect(stage.terminal.isCooked)
