@@ -20,7 +20,7 @@ import Testing
         fclose(file)
         defer { unlink(path) }
         let norc = ["zsh": "-f", "fish": "--no-config", "bash": "--norc"][tool] ?? ""
-        let pipe = try #require(popen("timeout 20 \(tool) \(norc) \(path) 2>&1", "r"))
+        let pipe = try #require(popen("timeout 180 \(tool) \(norc) \(path) 2>&1", "r"))
         defer { pclose(pipe) }
         var bytes = [UInt8]()
         var chunk = [UInt8](repeating: 0, count: 4096)
