@@ -7,7 +7,7 @@ import Testing
 extension EndToEnd {
     @Suite struct Copies {
         @Test(
-            "A copy is refused while its original runs and says so, and continues from the original's position once it is gone"
+            "A copy is refused while its original runs and says so, and continues from the original's position after a restart"
         )
         func refused() throws {
             let mesh = try Mesh.durable(2)
@@ -19,19 +19,21 @@ extension EndToEnd {
             try mesh.waitUntilWritable(1)
             #expect(try mesh.connect(1).call("INCR", "count") == .integer(1))
 
-            let copy = try mesh.startCopy(copyOfStopped, of: 1, port: port)
+            var copy = try mesh.startCopy(copyOfStopped, of: 1, port: port)
             defer { copy.end(SIGKILL) }
             var reply = ""
             let isTold = poll(forSeconds: 30) {
                 reply = (try? RESPClient(port: port).call("SET", "copied", "yes"))?.string ?? ""
-                return reply.hasPrefix("READONLY a peer refused the link: ")
+                return reply.hasPrefix("READONLY another process runs as node 2")
             }
-            #expect(isTold && reply.contains("runs on a copy of the data directory of"), "\(reply)\n\(copy.log)")
+            #expect(isTold, "\(reply)\n\(copy.log)")
             #expect(try mesh.connect(1).call("INCR", "count") == .integer(2))
 
             let isHeard = try poll(forSeconds: 40) { try mesh.connect(0).call("GET", "count").string == "2" }
             #expect(isHeard)
             mesh.end(1, SIGKILL)
+            copy.end(SIGTERM)
+            copy = try mesh.startCopy(copyOfStopped, of: 1, port: port)
             let isTaken = poll(forSeconds: 40) {
                 (try? RESPClient(port: port).call("SET", "copied", "yes")) == .ok
             }

@@ -226,14 +226,15 @@ extension PeerNetwork {
         keepRuns()
     }
 
-    /// A member has found this node's first process alive.
+    /// A member has found this node's first process alive. The verdict is final, because a forgotten clone must not take
+    /// the node's place during its next restart.
     func noteOtherRun(_ refusal: Refusal) {
         guard runs.id != nil, !runs.standing.isExcluded else { return }
         exclude(
             as: .superseded,
             "another process runs as node \(nodeID) on the same data directory or a clone of it, and \(refusal.text). "
-                + "This one rejects writes and casts no votes. Stop it; to add this machine to the cluster, give it "
-                + "an empty data directory, and a name and an address of its own")
+                + "This one rejects writes and casts no votes until it is restarted. Stop it; to add this machine to "
+                + "the cluster, give it an empty data directory, and a name and an address of its own")
     }
 
     private func exclude(as standing: RunStatement.Standing, _ reason: String) {
