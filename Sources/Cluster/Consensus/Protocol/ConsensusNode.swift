@@ -130,6 +130,11 @@ public final class ConsensusNode {
         let reachable = context.linkedNodes.filter(context.isReachable)
         if exchange(&reachableNodes, with: reachable) != reachable { noteClusterChange() }
         if context.now >= balanceDueMilliseconds { balance() }
+        // The keyspaces share their links, so one that is catching up can delay even the first report of another.
+        let regainingDeadline = active.compactMap(\.regainingDeadlineMilliseconds).max()
+        for participant in active where participant.regainingDeadlineMilliseconds != nil {
+            participant.regainingDeadlineMilliseconds = regainingDeadline
+        }
         // The resting keyspaces take turns.
         let period = Int(settings.idleTickMilliseconds / settings.heartbeatMilliseconds)
         tickCount += 1

@@ -246,18 +246,17 @@ extension Participant {
     /// Until its new folder votes, the keyspace is one failure closer to losing its quorum than the operator thinks.
     /// Without an owner that feeds this node, waiting would change nothing.
     private func reviewRegaining() {
-        guard let deadline = regainingDeadlineMilliseconds else { return }
-        if context.now >= deadline { regainingDeadlineMilliseconds = nil }
-        guard let report = view.current?.report else { return }
-        let own = report.configuration.voters.filter { $0.node == context.node }
-        if own.isEmpty || own.map(\.id) == [log.id] && report.isConfigurationFinal {
-            regainingDeadlineMilliseconds = nil
-        } else if log.commit < report.commit,
-            (report.voters + report.learners).contains(where: { $0.voter.node == context.node })
-        {
-            probe("a replaced voter is catching up")
-            regainingDeadlineMilliseconds = context.now + context.settings.quorumLossMilliseconds
+        guard var deadline = regainingDeadlineMilliseconds else { return }
+        if let report = view.current?.report {
+            let own = report.configuration.voters.filter { $0.node == context.node }
+            if own.isEmpty || own.map(\.id) == [log.id] && report.isConfigurationFinal { deadline = context.now }
         }
+        // On a narrow link the owner's reports, even its first, wait behind the entries, so those are the sign of progress.
+        if deadline > context.now, log.commit < view.latest?.report.commit ?? .max {
+            let fedMilliseconds = draft.isReceiving ? context.now : acceptMilliseconds
+            deadline = max(deadline, fedMilliseconds + context.settings.quorumLossMilliseconds)
+        }
+        regainingDeadlineMilliseconds = deadline > context.now ? deadline : nil
     }
 
     private func serve(_ tenure: Tenure) {
@@ -331,6 +330,9 @@ extension Participant {
             losses.append(
                 "The logs of the \(voters) \(nodes.joined(separator: ", ")) are out of reach, and any later writes "
                     + "that were acknowledged there are lost")
+        }
+        if let (report, node) = view.current, report.service != nil {
+            losses.insert("Node \(node) is still the owner, so check that the quorum is really lost", at: 0)
         }
         let text = losses.isEmpty ? "No acknowledged write is lost" : losses.joined(separator: ". ")
         return RecoveryOutcome.Account(source: source, loss: text, isLossCertain: isLossCertain)

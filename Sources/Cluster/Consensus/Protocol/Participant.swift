@@ -226,6 +226,9 @@ final class Participant {
     /// Part of a large message has arrived. Heartbeats and answers are queued after it, so it counts as both.
     func noteProgress(from node: UInt8) {
         view.noteProgress(from: node)
+        if regainingDeadlineMilliseconds != nil, acknowledgement?.node == node, hearsOwner {
+            acceptMilliseconds = context.now
+        }
         draft.noteProgress(from: node)
         repair?.noteProgress(from: node)
         if let follower = tenure?.ownership.follower(node), follower.heardMilliseconds != nil {
