@@ -2,7 +2,7 @@
 ///
 /// Each process that starts on a directory is a *run*. A directory lists its last runs, each with the end of the clock
 /// lease that it found. No earlier run has issued a fence beyond that lease. So a member that holds such a fence knows
-/// that the directory lacks a part of its own past.
+/// that the directory was rolled back or cloned.
 import A2Base
 
 public struct DirectoryRun: Equatable, Sendable {
@@ -19,7 +19,7 @@ public struct DirectoryRun: Equatable, Sendable {
     }
 }
 
-/// What a member has seen of the runs on another node's directory.
+/// A member's record of the runs on another node's data directory.
 public struct RunRecord: Equatable, Sendable {
     public var incarnation: UInt128
     /// The last run that has sent a fence, after its predecessors. Empty before the first fence.
