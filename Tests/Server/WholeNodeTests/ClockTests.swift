@@ -132,4 +132,17 @@ import Testing
             }
         }
     }
+
+    @Test("A write with the consistency reachable does not wait for a holder whose clock is far behind")
+    func reachableBesideSlowClock() {
+        simulate(Layout(consistency: "reachable")) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster[3].machine.wallOffsetMilliseconds -= 3_600_000
+            // For a minute the node still follows the time that its peers have confirmed.
+            cluster.pass(milliseconds: 70_000)
+            cluster.expect("SET k v", at: 1, gives: "OK")
+            cluster.expect("GET k", at: 2, gives: "v")
+            cluster.expect("GET k", at: 3, gives: "NOQUORUM")
+        }
+    }
 }

@@ -93,6 +93,13 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
     /// `reachable` waits for no other member, because no other is a home.
     private func isAlive(_ member: Replica) -> Bool { network.detector.condition(of: member) == .alive }
 
+    /// Such a member is alive, but holds this node's frames until its clock has reached them.
+    private func hasClockFarBehind(_ member: Replica) -> Bool {
+        guard let lead = network.downstream(from: member)?.receiving.clockLeadMilliseconds else { return false }
+        let ownLead = network.now.unixMilliseconds - network.now.monotonicMilliseconds
+        return ownLead - lead > settings.timing.clockLeadMilliseconds
+    }
+
     /// A command that needs an unreachable member fails at once, instead of at its timeout.
     private func isReachable(_ member: Replica) -> Bool {
         member == replica || network.downstream(from: member) != nil || isAlive(member)
@@ -175,7 +182,9 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
                     isSynchronous ? .durable : .applied, node: holder, upTo: position, in: partition)
         }
         if purpose == .reachable {
-            return polls.holders(of: partition).allSatisfy { hasWrite($0.node) || !isAlive($0.replica) }
+            return polls.holders(of: partition).allSatisfy {
+                hasWrite($0.node) || !isAlive($0.replica) || hasClockFarBehind($0.replica)
+            }
         }
         let electorate = polls.electorate(of: partition)
         return Set(electorate.voters.map(\.node)).count(where: hasWrite) >= electorate.majority
