@@ -132,7 +132,8 @@ extension PeerNetwork {
             return nil
         }
         if others.contains(where: { $0.probedRuns[id] == true }) {
-            return Refusal(.otherRunAlive, "\(identity.label) is linked with it")
+            return Refusal(
+                .otherRunAlive, "the first process of node \(peer.node) still answers \(identity.label)")
         }
         for link in others where link.probedRuns[id] == nil {
             probe("a member probes the former run of a node")
@@ -232,7 +233,7 @@ extension PeerNetwork {
         guard runs.id != nil, !runs.standing.isExcluded else { return }
         exclude(
             as: .superseded,
-            "another process runs as node \(nodeID) on the same data directory or a clone of it, and \(refusal.text). "
+            "another process runs as node \(nodeID) on the same data directory or a clone of it: \(refusal.text). "
                 + "This one rejects writes and casts no votes until it is restarted. Stop it; to add this machine to "
                 + "the cluster, give it an empty data directory, and a name and an address of its own")
     }
