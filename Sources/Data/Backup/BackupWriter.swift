@@ -77,6 +77,21 @@ public struct BackupWriter {
             || store.read("index/\(index.id)", 0..<32 << 20).flatMap(BackupIndex.init(decoding:))?.isExpired == false
     }
 
+    #if DEBUG
+        public func checkInvariants() {
+            let starts = index.scopes.map(\.afterUnixMilliseconds)
+            invariant(zip(starts, starts.dropFirst()).allSatisfy(<), "the periods of a backup are out of order")
+            invariant(
+                index.shipmentCount == 0 || starts.last.map { $0 < index.untilUnixMilliseconds } == true,
+                "a backup has no scope for its last shipment")
+            invariant(index.shipmentCount > 0 || !hasStoredIndex, "a backup is listed before its first shipment")
+            invariant(
+                index.milestones.count == (index.shipmentCount + Self.shipmentsPerMilestone - 1)
+                    / Self.shipmentsPerMilestone,
+                "a backup lacks a milestone")
+        }
+    #endif
+
     /// Repeats an upload that has failed, if there is one.
     public mutating func resume() throws { if let unconfirmed { try send(unconfirmed) } }
 

@@ -276,6 +276,30 @@ public final class PeerNetwork {
         body(&peers[index])
     }
 
+    #if DEBUG
+        func checkInvariants() {
+            invariant(zip(links, links.dropFirst()).allSatisfy { $0.number < $1.number }, "the links are out of order")
+            invariant(
+                zip(peers, peers.dropFirst()).allSatisfy { $0.identity.replica < $1.identity.replica },
+                "the peers are out of order")
+            for link in links {
+                if let target = link.target, link.helper == nil {
+                    invariant(targets[target].state == .connected, "an address is dialled beside its open link")
+                }
+                guard link.isEstablished, let replica = link.peerReplica else { continue }
+                let current = link.isUpstream ? peer(replica)?.upstream : peer(replica)?.downstream
+                invariant(current == link.number, "a peer has two links in one direction")
+                invariant(!runs.standing.isExcluded, "an excluded process has a link")
+            }
+            for peer in peers {
+                let current = [peer.upstream, peer.downstream].compactMap(\.self)
+                invariant(current.allSatisfy { link($0)?.isEstablished == true }, "a peer refers to a closed link")
+            }
+            invariant(zip(spares, spares.dropFirst()).allSatisfy(<), "the spare replica ids are out of order")
+            invariant(!spares.contains(replica), "the node could give away the replica id that it writes as")
+        }
+    #endif
+
     func log(_ severity: LogSeverity, _ text: String) { actions.append(.log(severity, text)) }
 
     /// Logs a refusal, unless one of its kind was logged a moment ago.

@@ -90,6 +90,23 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         writes.removeAll { decide($0.command, writtenUpTo: $0.position, now) }
     }
 
+    #if DEBUG
+        /// Call after `tick`.
+        func checkInvariants(_ now: Moment) {
+            let waiting = reads.flatMap(\.commands) + writes.map(\.command)
+            invariant(
+                waiting.allSatisfy { now.monotonicMilliseconds < $0.deadlineMilliseconds },
+                "a quorum command waits beyond its timeout")
+            for (round, commands) in reads {
+                invariant(!commands.isEmpty, "a round without commands keeps asking")
+                invariant(
+                    commands.allSatisfy { $0.partitions.allSatisfy { round.polls[$0] != nil } },
+                    "a command waits for a partition that its round does not ask for")
+            }
+            polls.checkInvariants(ofCommands: reads.map(\.round))
+        }
+    #endif
+
     /// `reachable` waits for no other member, because no other is a home.
     private func isAlive(_ member: Replica) -> Bool { network.detector.condition(of: member) == .alive }
 

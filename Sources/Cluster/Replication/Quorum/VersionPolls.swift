@@ -87,6 +87,20 @@ final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
+    #if DEBUG
+        func checkInvariants(ofCommands awaited: [QuorumRound]) {
+            invariant(
+                rounds.filter { $0.purpose == .quorum || $0.purpose == .reachable }.elementsEqual(awaited, by: ===),
+                "the open rounds are not those for which commands wait")
+            for round in awaited {
+                for poll in round.polls.values {
+                    invariant(!poll.asked.contains(replica), "a node would count its own copy twice")
+                    invariant(poll.answers.keys.allSatisfy(poll.asked.contains), "an answer counts without a question")
+                }
+            }
+        }
+    #endif
+
     // MARK: Asking
 
     func open(_ purpose: QuorumRound.Purpose) -> QuorumRound {

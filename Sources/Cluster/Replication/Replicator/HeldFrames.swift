@@ -100,6 +100,17 @@ struct HeldFrames {
         return true
     }
 
+    #if DEBUG
+        func checkInvariants() {
+            guard !isEmpty else { return }
+            let queues = partitions.joined()
+            invariant(queues.allSatisfy { $0.first < $0.frames.count }, "an empty queue of held frames is kept")
+            invariant(
+                queues.reduce(0) { $0 + $1.frames.count - $1.first } == counts.reduce(0) { $0 + $1.count },
+                "the held frames and their counts disagree")
+        }
+    #endif
+
     // MARK: transactions
 
     func hasGrouped(origin: Replica) -> Bool { grouped.contains { $0.origin == origin } }

@@ -48,6 +48,16 @@ struct RepairPlan {
         if needs[position].request != nil, renews { needs[position].isRenewed = true }
     }
 
+    #if DEBUG
+        func checkInvariants() {
+            invariant(
+                zip(needs, needs.dropFirst()).allSatisfy { ($0.partition, $0.link) < ($1.partition, $1.link) },
+                "the needs are out of order")
+            let requested = needs.filter { $0.request != nil }
+            invariant(Set(requested.map(\.partition)).count == requested.count, "a partition is requested twice")
+        }
+    #endif
+
     /// The need's index, or its insertion point.
     private func place(partition: Int, link: Int) -> Int {
         (0..<needs.count).firstSorted { (needs[$0].partition, needs[$0].link) >= (partition, link) }

@@ -3,6 +3,7 @@
 /// The two directions are in `+Sending` and `+Receiving`, fences and cuts in `+Stability`, state transfer in `+Repair`,
 /// the first load in `+Loading`, the recovery of the node's own writes in `+Recovery`, and that of its votes in `+Votes`.
 /// The values in `States` own the phases and their transitions.
+import A2Backlog
 import A2Base
 import A2Consensus
 import A2Execution
@@ -230,6 +231,25 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         default: break
         }
     }
+
+    #if DEBUG
+        func checkInvariants() {
+            for link in network.upstreams {
+                invariant(link.sending.cursor <= node.backlog.end, "a stream has passed the end of the backlog")
+                invariant(link.sending.exports.count <= PeerLink.Sending.exportsMax, "a link queues too many states")
+            }
+            for link in network.downstreams {
+                invariant(
+                    link.receiving.appliedPosition <= link.receiving.receivedPosition,
+                    "frames count as applied before they have arrived")
+            }
+            invariant(
+                repair.needs.allSatisfy { network.link($0.link)?.isEstablished == true },
+                "a state is awaited from a closed link")
+            repair.checkInvariants()
+            held.checkInvariants()
+        }
+    #endif
 
     private func forget(_ link: PeerLink, addsCounts: Bool) {
         repair.removeAll(link: link.number)

@@ -114,7 +114,12 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.keepResumePoints(now)
         reporter.publishIfDue(now)
         #if DEBUG
-            if Invariants.isObserved { moves.checkInvariants() }
+            if Invariants.isObserved {
+                network.checkInvariants()
+                replicator.checkInvariants()
+                quorums.checkInvariants(now)
+                moves.checkInvariants()
+            }
         #endif
         let timers = min(network.maintainDirectLinks(now), network.nextTickMilliseconds(now))
         schedule.noteFullTurn(timersMilliseconds: timers, now)

@@ -94,8 +94,23 @@ final class BackupThread {
                 if request != servedRequest { noteOutcome(of: request, failure: "\(error)") }
                 MachineFacts.pause(milliseconds: 2000)
             }
+            #if DEBUG
+                if Invariants.isObserved { checkInvariants() }
+            #endif
         }
     }
+
+    #if DEBUG
+        private func checkInvariants() {
+            guard let writer else { return }
+            invariant(opened != nil, "a backup continues without its store")
+            invariant(abandoned == nil, "an abandoned backup is kept beside its successor")
+            invariant(
+                writer.position.shipmentCount == 0 || sentPosition == writer.position,
+                "a restart would take the node's own shipments for those of a clone")
+            writer.checkInvariants()
+        }
+    #endif
 
     private func destination(in settings: Settings) -> Destination? {
         guard let location = BackupLocation(settings.text(.backupTo)), !node.isLoading,
