@@ -163,7 +163,10 @@ struct TierSpace {
 
     mutating func noteWritten() { unwritten.removeFirst() }
 
-    var needsGrowth: Bool { freeSegments.count <= Self.freeSegmentsMin && segments.count < segmentCountMax }
+    /// A refusal lowers `liveBytesMax`, so no new record may come to use up the free segments. Only growth ends it.
+    var needsGrowth: Bool {
+        (freeSegments.count <= Self.freeSegmentsMin || isGrowthRefused) && segments.count < segmentCountMax
+    }
 
     mutating func noteGrown() {
         freeSegments.insert(segments.count, at: 0)

@@ -52,4 +52,25 @@ import Testing
             cluster.wait { cluster.ask(cluster[1], "EXISTS key109") == .integer(1) ? nil : "replication stays paused" }
         }
     }
+
+    @Test("A tier that could not grow on a full disk grows again, also if its values were deleted meanwhile")
+    func tier() {
+        simulate(Layout(regions: [1], spills: true)) { cluster in
+            let (node, disk) = (cluster[1], cluster[1].machine.disk)
+            let capacity = cluster.figure("a2_tier_max_bytes", at: 1)
+            let value = String(repeating: "x", count: 10_000)
+            for key in 0..<60 { cluster.ask(node, "SET first:\(key) \(value)") }
+            // The log has room, but the tier must leave it a tenth of the disk.
+            disk.capacityBytes = disk.usedBytes + disk.usedBytes / 10
+            cluster.expectedErrors += ["No space left", "the disk is full"]
+            for key in 0..<20 { cluster.client(1).call("SET second:\(key) \(value)") }
+            cluster.expect(cluster.figure("a2_tier_max_bytes", at: 1) < capacity, "the tier is not refused")
+            cluster.ask(node, "FLUSHALL")
+            cluster.pass(milliseconds: 2000)
+            disk.capacityBytes = .max
+            cluster.wait(milliseconds: 5000) {
+                cluster.figure("a2_tier_max_bytes", at: 1) == capacity ? nil : "the tier stays small"
+            }
+        }
+    }
 }
