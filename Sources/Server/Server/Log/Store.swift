@@ -318,11 +318,13 @@ final class Store: Sendable {
             )
         }
         if !directory.value.isNew {
+            // A repair may have truncated the log before the snapshot's position.
+            let logBytes = max(log.end, start.from) - start.from
             logger.notice(
                 "data loaded",
                 [
                     "snapshot": .text(start.facts?.fileName ?? "none"), "keys": .number(keys),
-                    "frames": .number(load.framesReplayed), "log-bytes": .number(Int(log.end &- start.from)),
+                    "frames": .number(load.framesReplayed), "log-bytes": .number(Int(logBytes)),
                     "duration-ms": .number(Int(load.milliseconds)),
                     "ended": .text(identity.ending == .clean ? "clean shutdown" : "crash or restore"),
                 ])
