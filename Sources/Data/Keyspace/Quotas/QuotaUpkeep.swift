@@ -12,6 +12,8 @@ extension QuotaHandle {
         let ledger = key.quotaLedger
         let roster = coordinator.roster(of: key)
         account.nextUpkeepMilliseconds = now.steady + Int64(min(horizonMilliseconds / 4, 3000))
+        // This needs no lease, which a node that has joined beside a dead member may not get for long.
+        recordWriteOffs(ledger, roster)
         // Bookings expire by the wall clock, which peers have not confirmed yet.
         guard coordinator.mayDivide(among: roster, steady: now.steady, wall: now.wall) || rule.isApproximate else {
             return true
@@ -19,7 +21,6 @@ extension QuotaHandle {
         if rule.kind == .fixed { holdClock() }
         renewBooking()
         if account.share.debtParts > 0 { payDebt(ledger, roster) }
-        recordWriteOffs(ledger, roster)
         let isOrphaned = removeDeletedBudget(ledger)
         let spent = account.spending.meter.spent(now)
         if let booking = ledger.booking(of: roster.own.node) {
