@@ -180,7 +180,7 @@ public struct LiveDirectory {
 
     private mutating func list(_ keyspace: KeyspaceID, sinceUnixMilliseconds: Int64) throws(StorageError) -> [File] {
         let folder = Self.folder(keyspace)
-        let current = try whole(folder + "checkpoint")
+        let current = try mirrored(folder + "checkpoint")
         var checkpoints = [try StrongCheckpoint(location(current.path), on: disk)]
         let before = cursors[folder]
         let snapshotNumber = checkpoints[0].snapshot?.number ?? 0
@@ -191,7 +191,7 @@ public struct LiveDirectory {
         {
             throw StorageError(.missing, root + folder, "the history of this keyspace was dropped")
         }
-        var files = cursors[folder] == nil ? [try whole(folder + "voter")] : []
+        var files = cursors[folder] == nil ? [try mirrored(folder + "voter")] : []
         if cursors[folder] == nil, sinceUnixMilliseconds != .max {
             for earlier in history.drop(while: {
                 $0.replacedUnixMilliseconds < sinceUnixMilliseconds - Self.skewMillisecondsMax
@@ -212,7 +212,7 @@ public struct LiveDirectory {
         cursor.snapshotNumbers = checkpoints.map { $0.snapshot?.number ?? 0 }.sorted()
         cursors[folder] = cursor
         files += try listLog(in: folder)
-        if try whole(current.path).contents == current.contents { return files }
+        if try mirrored(current.path).contents == current.contents { return files }
         cursors[folder] = before
         return try list(keyspace, sinceUnixMilliseconds: sinceUnixMilliseconds)
     }
@@ -281,6 +281,17 @@ public struct LiveDirectory {
     private func whole(_ path: String) throws(StorageError) -> File {
         let contents = withExtendedLifetime(try disk.copy(of: location(path))) { $0.view.array }
         return File(path: path, range: contents.indices, contents: contents)
+    }
+
+    /// A listing has only one copy of a `MirroredFile`, so that must be an intact one.
+    private func mirrored(_ path: String) throws(StorageError) -> File {
+        func isIntact(_ file: File) -> Bool { (file.contents ?? []).withView(MirroredFile.hasRightChecksum) }
+        let first = try whole(path)
+        if isIntact(first) { return first }
+        guard let second = try? whole(path + MirroredFile.mirrorSuffix), isIntact(second) else {
+            throw StorageError(.damaged, location(path), "checksum mismatch")
+        }
+        return File(path: path, range: second.range, contents: second.contents)
     }
 
     private func withFile<Result>(_ path: String, _ body: (DiskFile) throws(StorageError) -> Result)

@@ -109,7 +109,14 @@ struct MirroredFile {
     let magic: StaticString
     let what: StaticString
 
-    private var mirror: String { path + ".copy" }
+    static let mirrorSuffix = ".copy"
+
+    private var mirror: String { path + Self.mirrorSuffix }
+
+    static func hasRightChecksum(_ contents: ByteView) -> Bool {
+        let end = contents.count - 4
+        return end >= Preamble.byteCount && checksum(contents.slice(0, end)) == contents.word32(at: end).littleEndian
+    }
 
     /// The bytes between the preamble and the checksum of the first readable copy, and that copy's home.
     func read(on disk: any Disk) throws(StorageError) -> (bytes: [UInt8], home: UInt64) {
@@ -134,10 +141,8 @@ struct MirroredFile {
         // The next reader is the scrubber.
         disk.dropCache(file, 0..<1 << 20)
         try Preamble.check(buffer.view, magic, version: formatVersion, what: what, path: path, advice: [])
-        let end = buffer.count - 4
-        guard end >= Preamble.byteCount, checksum(buffer.view.slice(0, end)) == buffer.view.word32(at: end).littleEndian
-        else { throw StorageError(.damaged, path, "checksum mismatch") }
-        return (buffer.view.slice(Preamble.byteCount, end - Preamble.byteCount).array, disk.home(file))
+        guard Self.hasRightChecksum(buffer.view) else { throw StorageError(.damaged, path, "checksum mismatch") }
+        return (buffer.view.slice(Preamble.byteCount, buffer.count - 4 - Preamble.byteCount).array, disk.home(file))
     }
 
     func write(isMirrored: Bool = true, on disk: any Disk, _ fill: (inout ByteBuffer, _ home: UInt64) -> Void)
