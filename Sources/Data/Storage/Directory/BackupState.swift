@@ -9,6 +9,9 @@ public enum BackupState: Equatable, Sendable {
     case held(request: String)
     /// Written before each shipment, so the store never has more of this backup.
     case sending(id: String, shipmentCount: Int)
+    /// The same, but the directory has since been rolled back or repaired. Its log lacks writes of the time after that
+    /// shipment, so the next backup must not claim that time.
+    case interrupted(id: String, shipmentCount: Int)
 
     public static let fileName = "backup"
 
@@ -20,6 +23,8 @@ public enum BackupState: Equatable, Sendable {
             self = .held(request: String(line.dropFirst("held ".count)))
         } else if words.count == 2, let count = Int(words[1]) {
             self = .sending(id: String(words[0]), shipmentCount: count)
+        } else if words.count == 3, words[0] == "interrupted", let count = Int(words[2]) {
+            self = .interrupted(id: String(words[1]), shipmentCount: count)
         } else {
             return nil
         }
@@ -30,6 +35,7 @@ public enum BackupState: Equatable, Sendable {
             switch self {
             case .held(let request): "held \(request)"
             case .sending(let id, let count): "\(id) \(count)"
+            case .interrupted(let id, let count): "interrupted \(id) \(count)"
             }
         try Files.replace(
             FileNames.join(directory, Self.fileName), with: Array((line + "\n").utf8),

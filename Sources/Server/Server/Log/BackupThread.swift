@@ -12,6 +12,7 @@ import A2OS
 import A2Options
 import A2PeerWire
 import A2Storage
+import Synchronization
 
 final class BackupThread {
     /// A change of any of these begins a new backup.
@@ -86,6 +87,7 @@ final class BackupThread {
     func run() {
         while true {
             let (request, settings) = instructions()
+            noteLostHistory()
             do {
                 try turn(request: request, destination: destination(in: settings))
                 MachineFacts.pause(milliseconds: 100)
@@ -167,7 +169,7 @@ final class BackupThread {
         if opened == nil, node.memberNodes.count > 1, now - processStartMilliseconds < Self.settlingMilliseconds {
             return false
         }
-        if case .sending = state { return true }
+        if sentPosition != nil { return true }
         let reports = node.health.peerReports(nowMilliseconds: now).mapValues(\.health)
         if state == nil, opened == nil {
             if peers.contains(where: { $0.isLinked && reports[$0.replica] == nil }) { return false }
@@ -183,6 +185,12 @@ final class BackupThread {
     private func save(_ new: BackupState) {
         state = new
         try? new.write(in: dataPath)
+    }
+
+    private func noteLostHistory() {
+        guard log?.hasLostHistory.exchange(false, ordering: .relaxed) == true, writer == nil, let sent = sentPosition
+        else { return }
+        save(.interrupted(id: sent.id, shipmentCount: sent.shipmentCount))
     }
 
     private func milliseconds(_ option: Option) -> Int64 { Int64(node.settings.integer(option)) * 1000 }
@@ -206,8 +214,10 @@ final class BackupThread {
     // MARK: Sending
 
     private var sentPosition: BackupPosition? {
-        guard case .sending(let id, let count) = state else { return nil }
-        return BackupPosition(id: id, shipmentCount: count)
+        switch state {
+        case .sending(let id, let count), .interrupted(let id, let count): BackupPosition(id: id, shipmentCount: count)
+        case .held, nil: nil
+        }
     }
 
     private func sendFull(_ upkeep: BackupUpkeep, _ destination: Destination) throws {
@@ -227,8 +237,12 @@ final class BackupThread {
         let keys = BackupKeys(
             encryption: destination.key,
             signing: keyPath.isEmpty ? nil : KeyPair(text: try Files.firstLine(of: keyPath)))
+        // The directory may have been found to be rolled back during this turn.
+        noteLostHistory()
+        let isInterrupted = if case .interrupted = state { !ServerFaults.claimsLostHistory.isInjected } else { false }
         var next = try BackupWriter(
-            index, of: dataPath, after: previous, scope: observeScope(), to: upkeep.store, keys: keys
+            index, of: dataPath, after: isInterrupted ? nil : previous, scope: observeScope(), to: upkeep.store,
+            keys: keys
         ) { sentBytes in
             guard self.destination(in: node.settings) == destination else {
                 throw BackupFailure.refused("the schedule has changed")

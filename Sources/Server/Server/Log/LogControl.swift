@@ -69,6 +69,8 @@ final class LogControl: Sendable {
     private let synchronousFrom = Atomic<UInt64>(.max)
     /// Whether this node has all the writes that it ever made under its replica id, or is still recovering them.
     let hasAllOwnWrites = Atomic<Bool>(true)
+    /// The log has turned out to lack a part of this node's history, and the backup thread has not noted that yet.
+    let hasLostHistory = Atomic<Bool>(false)
     /// The identity's crash classification (`Identity.Ending`) may be out of date.
     let isEndingStale = Atomic<Bool>(false)
     private let slowDisk = Guarded(SlowDiskAlarm())
@@ -119,6 +121,7 @@ final class LogControl: Sendable {
     }
 
     func keep(_ runs: KeptRuns) {
+        if runs.copy?.hasAllVotes == false { hasLostHistory.store(true, ordering: .relaxed) }
         do throws(StorageError) { try keeper.keep(runs) } catch { die(error) }
     }
 

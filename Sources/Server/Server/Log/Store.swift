@@ -178,6 +178,7 @@ final class Store: Sendable {
         probe("a recovery has begun its new log")
         // The new log does not continue any snapshot, so the next start would need another repair.
         if found.start.isIncomplete { shared.log?.snapshots.ask() }
+        if found.log.repair != nil { shared.log?.hasLostHistory.store(true, ordering: .relaxed) }
         if found.log.repair == nil, isAsLeft { notePlaces(found.log, shared.node.backlog) }
         report(found.start, log: found.log, load: load, shared: shared)
         var recovered = try past(found.log)

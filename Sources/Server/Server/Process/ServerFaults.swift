@@ -24,6 +24,8 @@ struct ServerFaults: OptionSet, Sendable {
     static let forgetsReplicaID = ServerFaults(rawValue: 1 << 9)
     /// An orderly stop marks the log as complete, although the node still lacks some of its earlier writes.
     static let marksAnyStopAsClean = ServerFaults(rawValue: 1 << 10)
+    /// After a rollback, the next backup reaches back to the last one that the directory knows.
+    static let claimsLostHistory = ServerFaults(rawValue: 1 << 11)
 
     var isInjected: Bool { Self.injected.contains(self) }
 }
