@@ -161,7 +161,14 @@ final class SimSocket: Pollable {
         if path.isTraced { bytes.withView { scheduler.record($0) } }
         unreadBytes += bytes.count
         let cut = bytes.count > 1 && scheduler.random.below(20) == 0 ? 1 + scheduler.random.below(bytes.count - 1) : 0
-        for piece in [bytes[..<cut], bytes[cut...]] where !piece.isEmpty { transmit(.bytes(Array(piece))) }
+        // A narrow link keeps delivering packets, and is not silent until the last one has passed.
+        let segmentBytes = path.bytesPerMillisecond.map { max(50 * $0, 1400) } ?? .max
+        for var piece in [bytes[..<cut], bytes[cut...]] {
+            while !piece.isEmpty {
+                transmit(.bytes(Array(piece.prefix(segmentBytes))))
+                piece = piece.dropFirst(segmentBytes)
+            }
+        }
         return bytes.count
     }
 
