@@ -8,6 +8,8 @@ import A2Simulator
 import A2TestSupport
 import Testing
 
+@testable import A2Server
+
 private let quick = ["backup-log-seconds=1"]
 private let single = Layout(regions: [1], options: quick)
 private let three = Layout(options: quick)
@@ -418,6 +420,58 @@ extension SimulatedCluster {
             cluster.expect(cluster.backup(line, on: target).isSuccess, "the second restore fails")
             cluster.expect("DBSIZE", at: target.id, gives: "40")
             cluster.awaitFinding("restore-incomplete", at: target, isPresent: false)
+        }
+    }
+
+    @Test("A backup takes the intact copy of a voter's mirrored files", arguments: ["/voter", "/checkpoint"])
+    func damagedMirror(suffix: String) {
+        simulate(Layout(regions: [1], hasKeyspace: true)) { cluster in
+            let disk = cluster[1].machine.disk
+            cluster.ask(cluster[1], "SET s:k v")
+            for path in disk.paths where path.hasSuffix(suffix) { disk.flipBit(at: 20, of: path) }
+            cluster.scheduleBackups()
+            let target = cluster.addSpareNode(mounting: cluster.store.copy())
+            cluster.restore("", on: target)
+            cluster.expect(cluster.ask(target, "GET s:k").text == "v", "the strong key is not restored")
+        }
+    }
+
+    @Test("A restore brings back no share that was lost while another member is dead") func lostShareBesideDeadMember()
+    {
+        simulate(Layout(regions: [4], options: ["backup-log-seconds=1"])) { cluster in
+            cluster.ask(cluster[1], "QUOTASET stock 1000 0")
+            cluster.scheduleBackups()
+            cluster.lose(cluster[1])
+            cluster.replaceInTurn(from: cluster[2])
+            cluster.ask(cluster[2], "QUOTAGET stock")
+            cluster.pass(milliseconds: 5000)
+            cluster.awaitBackup()
+            let target = cluster.addSpareNode(mounting: cluster.store.copy())
+            cluster.restore("", on: target)
+            cluster.expect("GET stock", at: target.id, gives: cluster.ask(cluster[2], "GET stock").text ?? "")
+        }
+    }
+
+    @Test("The backup of a node that was rolled back does not claim the time that it has lost") func rollback() {
+        let layout = Layout(regions: [2], options: ["backup-log-seconds=1", "snapshot-keep-hours=24"])
+        simulate(layout, mutation: ServerFaults.claimsLostHistory, symptom: "lacks node 2") { cluster in
+            let node = cluster[2]
+            cluster.ask(node, "SAVE")
+            cluster.scheduleBackups()
+            let snapshot = node.machine.disk.volumeSnapshot(seed: 1)
+            cluster.store.trouble = (.away, nil)
+            cluster.pass(milliseconds: SimulatedCluster.noticedRollbackMillisecondsMin)
+            cluster.ask(node, "SET k v")
+            cluster.pass(milliseconds: 1000)
+            let time = cluster.unixMilliseconds
+            cluster.restart(node) { node.machine.disk = snapshot }
+            cluster.store.trouble = nil
+            cluster.awaitBackup()
+            cluster.pass(milliseconds: 10_000)
+            let target = cluster.addSpareNode(mounting: cluster.store.copy())
+            let report = cluster.restore("--until \(time)", on: target)
+            cluster.expect(report["lacks"]?.listItems.count == 1, "the restore does not say that it lacks node 2")
+            cluster.expect("GET k", at: target.id, gives: "v")
         }
     }
 }

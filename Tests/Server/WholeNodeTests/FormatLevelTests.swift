@@ -124,10 +124,10 @@ extension SimulatedCluster {
         simulate(Layout(copies: copies, fsync: "everysec")) { cluster in
             cluster.serving([.ledger, .sessions(copies == nil ? .local : .spread)], thinkMilliseconds: 200) {
                 for node in cluster.nodes {
-                    node.isBusy = true
+                    node.busyParts.insert(.process)
                     let join = cluster.concurrently { cluster.inject(cluster.pick([.kill, .powerLoss, .isolation])) }
                     cluster.crash([node], losesPower: cluster.pick([false, true])) { node.install(.next) }
-                    node.isBusy = false
+                    node.busyParts.remove(.process)
                     cluster.raise(at: cluster.pick([1, 2, 3]))
                     join()
                 }

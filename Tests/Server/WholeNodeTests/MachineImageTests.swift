@@ -144,7 +144,6 @@ extension SimulatedCluster {
 
     @Test("Members that hold two histories of a node do not merge them") func twoSides() {
         simulate(Layout()) { cluster in
-            cluster.expectedErrors = ["two histories"]
             cluster.stop(cluster[2])
             let snapshot = cluster.outdatedSnapshot(of: cluster[3])
             for id in [1, 3] { cluster.stop(cluster[id]) }
@@ -198,7 +197,8 @@ extension SimulatedCluster {
         simulate(Layout(hasKeyspace: true), mutation: ConsensusFaults.skipsRegaining, symptom: "NOQUORUM") { cluster in
             let keys = (0..<40).map { "s:\($0)" }
             cluster.ask(cluster[1], keys.map { ["SET", $0, String(repeating: $0, count: 2000)] })
-            for node in cluster.members { for path in cluster.paths(node) { path.bytesPerMillisecond = 100 } }
+            // The copy takes longer than the five seconds after which a keyspace without an owner is given up.
+            for node in cluster.members { for path in cluster.paths(node) { path.bytesPerMillisecond = 35 } }
             cluster.replaceInTurn(from: cluster[1])
             cluster.expect(cluster.ask(cluster[1], [["EXISTS"] + keys])[0].integer == 40, "strong keys are lost")
         }
@@ -239,6 +239,28 @@ extension SimulatedCluster {
                 cluster.expect(isComplete, "RECOVER says \(account)")
             }
             cluster.expect(cluster.ask(cluster[1], "GET s:k").text == "v", "the strong key is lost")
+        }
+    }
+
+    @Test("RECOVER says that no write is lost only if none is", arguments: [2, 3])
+    func recoverAccount(voterCount: Int) {
+        simulate(Layout(regions: [voterCount], hasKeyspace: true)) { cluster in
+            let others = cluster.members.dropFirst()
+            // Two voters commit only together. Of three, the survivor can miss a write.
+            cluster.cutting(voterCount == 3 ? cluster.paths(cluster[1]) : []) {
+                cluster.ask(cluster[2], "SET s:k v")
+                for node in others { node.process?.losePower() }
+                cluster.pass(milliseconds: 6000)
+            }
+            for node in others {
+                cluster.replaceDisk(of: node)
+                cluster.start(node)
+            }
+            cluster.awaitReady(cluster.members)
+            let account = cluster.ask(cluster[1], "A2.KEYSPACE RECOVER s FORCE").text ?? ""
+            let isKept = cluster.ask(cluster[1], "GET s:k").text == "v"
+            cluster.expect(isKept == (voterCount == 2), "the story has gone another way")
+            cluster.expect(account.contains("No acknowledged write is lost") == isKept, "RECOVER says \(account)")
         }
     }
 }

@@ -140,4 +140,22 @@ extension SimulatedCluster {
             cluster.expect(disk.paths.contains { $0.hasSuffix(".damaged") }, "the damaged file is gone")
         }
     }
+
+    @Test("A repair starts although the damage lies before the newest snapshot") func damageBeforeSnapshot() {
+        simulate(Layout(regions: [2])) { cluster in
+            let node = cluster[2]
+            for _ in 0..<20 { cluster.ask(node, "INCR count") }
+            cluster.ask(node, "SAVE")
+            cluster.ask(node, "INCR count")
+            cluster.expectedErrors.append("the write-ahead log was damaged")
+            cluster.restart(node) {
+                node.machine.disk.flipBit(at: 1000, of: "/data/log/00000001.a2l")
+                node.options = ["repair-from-peers"]
+            }
+            cluster.expect(node.hasLogged("has been truncated"), "the damage is not noticed")
+            cluster.ask(node, "INCR count")
+            cluster.restart(node) { node.options = [] }
+            for id in 1...2 { cluster.expect("GET count", at: id, gives: "22") }
+        }
+    }
 }

@@ -5,9 +5,16 @@
 import A2OS
 import A2Simulator
 import A2TestSupport
-import Glibc
+import Foundation
 import Synchronization
 import Testing
+
+/// What the process of one seed prints.
+private struct SeedReport: Codable {
+    let simulatedMilliseconds: Int64
+    let probes: Set<String>
+    let tally: Tally
+}
 
 @Suite(.needsDebugBuild) struct WholeNodeSoakTests {
     @Test("Whole nodes keep the guarantees for as long as asked", .enabled(if: Search.seconds != nil))
@@ -19,6 +26,7 @@ import Testing
         var combined: Set<String> = []
         var simulatedMilliseconds: Int64 = 0
         var judgedCount = 0
+        var tally = Tally()
         let names = TestEnvironment.variable("A2_SIM_FAULTS")?.split(separator: ",")
         let wanted = Fault.allCases.filter { names?.contains("\($0)"[...]) ?? true }
         try #require(wanted.count == names?.count ?? wanted.count, "A2_SIM_FAULTS must name cases of Fault")
@@ -29,13 +37,17 @@ import Testing
                 processExitsWith: .success, observing: [\.standardOutputContent], "A2_SEED=\(next)"
             ) { [seed = next as UInt64] in
                 endProcessOnHang()
-                print(ScenarioTests.runRandomScenario(seed: seed).simulatedMilliseconds)
-                for name in ProbeList.reached { print(name) }
+                let outcome = ScenarioTests.runRandomScenario(seed: seed)
+                let report = SeedReport(
+                    simulatedMilliseconds: outcome.simulatedMilliseconds, probes: ProbeList.reached,
+                    tally: outcome.tally)
+                print(String(decoding: try JSONEncoder().encode(report), as: UTF8.self))
             }
             if let result, result.exitStatus == .exitCode(0) {
-                let lines = String(decoding: result.standardOutputContent, as: UTF8.self).split(separator: "\n")
-                simulatedMilliseconds += lines.first.flatMap { Int64($0) } ?? 0
-                reached.formUnion(lines.dropFirst().map(String.init))
+                let report = try JSONDecoder().decode(SeedReport.self, from: Data(result.standardOutputContent))
+                simulatedMilliseconds += report.simulatedMilliseconds
+                reached.formUnion(report.probes)
+                tally.add(report.tally)
                 combined.formUnion(Scenario(randomFrom: next).featurePairs)
             }
             next += 1
@@ -43,6 +55,7 @@ import Testing
         print(
             "\(judgedCount) of the seeds \(first)..<\(next) of whole nodes were judged, in \(simulatedMilliseconds / 1000) simulated seconds"
         )
+        for line in tally.lines { print(line) }
         // The soak of the single modules may be running in this process.
         for name in ProbeList.unreached() where !reached.contains(name) { print("never reached: \(name)") }
         let possible = Set((0..<3000).flatMap { Scenario(randomFrom: $0).featurePairs })
@@ -52,7 +65,7 @@ import Testing
 
 /// Simulated time cannot notice a thread that spins without any system call, so a real thread watches the scheduler.
 func endProcessOnHang() {
-    _ = try? Thread.start(name: "watchdog") {
+    _ = try? A2OS.Thread.start(name: "watchdog") {
         while true {
             let count = SimScheduler.switchCount.load(ordering: .relaxed)
             sleep(30)

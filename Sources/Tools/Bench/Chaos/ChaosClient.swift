@@ -20,6 +20,14 @@ final class ChaosClient {
         }
     }
 
+    /// The simulation of whole nodes decides from this whether a fault explains an error, or a later loss.
+    struct Call {
+        let commands: [[String]]
+        /// Nil after a regular reply.
+        let problem: String?
+        var changed: (key: LedgerKey, element: Int)?
+    }
+
     static let rateKey = LedgerKey.prefix + "rate"
     /// All nodes share a budget with the tag {a2}, and only its holders share any other.
     static func budgetKey(_ number: Int) -> String {
@@ -35,6 +43,8 @@ final class ChaosClient {
     private var random: SeededRandom
     /// Acknowledged elements of this client. No other client removes them.
     private var removable: [(key: LedgerKey, element: Int)] = []
+    /// Nil if `makeRandomCall` has found nothing to do.
+    private(set) var lastCall: Call?
 
     init(_ role: Role, slot: ChaosSlot, region: [ChaosSlot], _ board: ChaosBoard, seed: UInt64) {
         self.role = role
@@ -48,6 +58,7 @@ final class ChaosClient {
     }
 
     func makeRandomCall() {
+        lastCall = nil
         let roll = random.below(100)
         switch role {
         case .ordinary where roll < 1: exceedRights()
@@ -65,6 +76,7 @@ final class ChaosClient {
         -> ChaosSession.Outcome
     {
         let outcome = (other ?? session).run(commands)
+        lastCall = Call(commands: commands, problem: outcome.problem)
         guard case .refused(let code, let text) = outcome, !allowed.contains(code) else { return outcome }
         guard ChaosSession.faultCodes.contains(code) || code == "OOM" && board.hasMemoryFaults else {
             board.noteViolation("unexpected reply to \(commands[0][0]): \(text)")
@@ -76,6 +88,7 @@ final class ChaosClient {
 
     private func expect(_ expectation: ExpectedEffect, _ key: LedgerKey, _ element: Int) {
         board.ledger.withLock { $0.entries[key, default: [:]][element] = expectation }
+        lastCall?.changed = (key, element)
     }
 
     /// Returns the element if its write was acknowledged.

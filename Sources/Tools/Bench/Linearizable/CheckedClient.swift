@@ -41,6 +41,8 @@ final class CheckedClient {
     private var seen: (object: ObjectID, value: Int64, version: Int64)?
     /// A lock that this client holds, or may hold.
     private var held: (object: ObjectID, token: Int64)?
+    /// The error of the last `makeRandomCall`. The simulation of whole nodes decides whether a fault explains it.
+    private(set) var lastProblem: String?
 
     init(number: Int, target: LoadTarget, _ setup: Setup, seed: UInt64) {
         self.number = number
@@ -50,6 +52,7 @@ final class CheckedClient {
     }
 
     func makeRandomCall() {
+        lastProblem = nil
         if let (object, token) = held, random.below(2) == 0 {
             switch setup.recorder.begin(on: object) {
             case .admitted: if callAndEnd(.compareAndSwap(from: token, to: 0), on: object) { held = nil }
@@ -90,6 +93,7 @@ final class CheckedClient {
     /// Returns whether the call got a regular reply.
     func call(_ operation: Operation, on object: ObjectID) -> Bool {
         if connection == nil { connection = try? Connection(target.endpoint, protocolVersion: .two) }
+        lastProblem = "UNSENT no connection"
         guard let connection else { return false }
         let commands = commands(for: operation, on: object).map { $0.map { Array($0.utf8) } }
         let start = SystemClock.monotonicNanoseconds
@@ -103,12 +107,14 @@ final class CheckedClient {
         }
         guard let replies = try? connection.pipeline(commands, timeoutMilliseconds: Self.timeoutMilliseconds) else {
             self.connection = nil
+            lastProblem = "UNCERTAIN the connection is lost"
             record(operation, .unknown)
             if operation == .pop { record(.putBack, .unknown) }
             return false
         }
         let end = SystemClock.monotonicNanoseconds
         let reply = replies.first(where: \.isError) ?? replies.last ?? .null
+        lastProblem = reply.errorText
         let code = reply.errorText.map { String($0.prefix { $0 != " " }) }
         // EXEC repeats the code for which it has discarded the transaction.
         if setup.hasMemoryFaults, reply.errorText?.split(separator: " ").contains("OOM") == true {

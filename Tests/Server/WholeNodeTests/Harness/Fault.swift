@@ -21,6 +21,12 @@ enum Fault: CaseIterable, Sendable {
     case lose
     /// See `SimulatedCluster+Machines`.
     case clone, olderCopy, rollback, moveDirectory, replaceInTurn, leaveBesideJoiner
+    /// See `SimulatedCluster+Damage`.
+    case damagedFile
+    /// The network has two sides. If they overlap, one node reaches both.
+    case split, overlappingSplit
+    /// A region is cut off, or all its machines lose their power.
+    case regionIsolation, regionLoss
     case brokenLink, resetConnections, slowLink, lossyLink, narrowLink
     /// Single connections stall, so that what they carry is overtaken by all else.
     case lateMessages
@@ -44,13 +50,31 @@ enum Fault: CaseIterable, Sendable {
     static let operations: [Fault] = [.flush, .undo, .setting, .rotation, .upgrade]
     static let clocks: [Fault] = [.clockStep, .clockLeap, .clockBehind]
     /// These end with the loss of a disk, or of its recent contents.
-    static let diskLosses: [Fault] = [.replace, .olderCopy, .rollback, .replaceInTurn, .leaveBesideJoiner]
+    static let diskLosses: [Fault] = [
+        .replace, .olderCopy, .rollback, .replaceInTurn, .leaveBesideJoiner, .damagedFile,
+    ]
     /// These take all that the guarantees allow, so no other fault overlaps them.
     static let exclusive: [Fault] = [.blackout, .expel, .clone, .moveDirectory] + diskLosses
     /// These may happen during another fault.
     static let transient = allCases.filter { !(orderly + exclusive + [.interruptedLeave, .lose]).contains($0) }
     /// These may happen at a probe.
     static let strikes: [Fault] = [.kill, .powerLoss, .restart, .pause, .isolation]
+
+    /// A node can have several faults at once, but only one in each of its parts. The network takes any number.
+    enum Part { case process, disk, clock }
+
+    var parts: Set<Part> {
+        switch self {
+        case .isolation, .split, .overlappingSplit, .regionIsolation, .brokenLink, .resetConnections, .slowLink,
+            .lossyLink, .narrowLink, .lateMessages, .undialable:
+            []
+        case .stalledDisk, .slowDisk, .fullDisk: [.disk]
+        case .clockStep: [.clock]
+        // A node that starts with its clock far ahead needs an operator: see Clocks in a2-limits(7).
+        case .clockLeap, .clockBehind: [.clock, .process]
+        default: [.process]
+        }
+    }
 }
 
 /// A fault with its node and its length.
@@ -66,7 +90,8 @@ struct Incident: Sendable, CustomStringConvertible {
     let target: Target
     let milliseconds: Int
 
-    static let usualMilliseconds = [50, 500, 1500, 3000, 6000, 15_000]
+    static let usualMilliseconds = [50, 500, 1500, 3000, 6000, 15_000, 25_000]
+    static let longMilliseconds = [70_000, 150_000]
 
     init(_ fault: Fault, at target: Target, milliseconds: Int = 3000) {
         self.fault = fault
@@ -85,22 +110,20 @@ extension SimulatedCluster {
 
     func inject(_ fault: Fault, node wanted: Int, milliseconds: Int) {
         let free = members.filter {
-            !$0.isBusy && (fault != .lose || $0.region == 0)
+            $0.busyParts.isDisjoint(with: fault.parts) && (fault != .lose || $0.region == 0)
                 && (![.leave, .interruptedLeave, .expel].contains(fault) || isDispensable($0))
         }
         guard !free.isEmpty else { return }
         let node = free.first { $0.id == wanted } ?? free[wanted % free.count]
         note("\(fault) of node \(node.id), \(milliseconds) ms")
-        node.isBusy = true
-        defer { node.isBusy = false }
+        node.busyParts.formUnion(fault.parts)
+        defer { node.busyParts.subtract(fault.parts) }
+        func last() { lasting(milliseconds: milliseconds) }
         switch fault {
-        case .restart: restart(node) { pass(milliseconds: min(milliseconds, 3000)) }
-        case .snapshot: client(node.id).call("BGSAVE")
-        case .changeOwner: if layout.hasKeyspace { client(node.id).call("A2.KEYSPACE OWNER s \(node.id)") }
-        case .reweigh:
-            ask(node, "CONFIG SET weight \(pick([20, 300]))")
-            pass(milliseconds: 1000)
-            awaitPlacement()
+        case .restart: restart(node, meanwhile: last)
+        case .snapshot: takeSnapshot(at: node)
+        case .changeOwner: changeOwner(to: node)
+        case .reweigh: reweigh(node)
         case .join: join(inRegion: node.region)
         case .leave, .interruptedLeave: leave(node, losesPower: fault == .interruptedLeave)
         case .expel: expel(node, afterMilliseconds: milliseconds)
@@ -111,23 +134,29 @@ extension SimulatedCluster {
         case .moveDirectory: moveDirectory(of: node)
         case .replaceInTurn: replaceInTurn(from: node)
         case .leaveBesideJoiner: leaveBesideJoiner(node)
-        case .kill, .powerLoss: crash([node], losesPower: fault == .powerLoss) { pass(milliseconds: milliseconds) }
+        case .damagedFile: damageFile(of: node)
+        case .kill, .powerLoss: crash([node], losesPower: fault == .powerLoss, meanwhile: last)
         case .blackout: crash(members, losesPower: true) { pass(milliseconds: 100) }
-        case .pause: pause(node) { pass(milliseconds: milliseconds) }
-        case .isolation: isolate(node) { pass(milliseconds: milliseconds) }
+        case .regionLoss: loseRegion(of: node, meanwhile: last)
+        case .pause: pause(node, meanwhile: last)
+        case .isolation: isolate(node, meanwhile: last)
+        case .regionIsolation:
+            separate(nodes.filter { $0.region == node.region }, from: nodes.filter { $0.region != node.region }, last)
+        case .split, .overlappingSplit: split(around: node, overlaps: fault != .split, milliseconds: milliseconds)
         case .brokenLink, .resetConnections, .slowLink, .lossyLink, .narrowLink, .lateMessages:
             disturbLink(of: node, with: fault, milliseconds: milliseconds)
         case .tightMemory: tightenMemory(of: node, milliseconds: milliseconds)
         case .memoryPressure: pressMemory(of: node, milliseconds: milliseconds)
         case .fullProcess: fillProcess(of: node, milliseconds: milliseconds)
         case .undialable: banDials(to: node, milliseconds: milliseconds)
-        case .stalledDisk, .slowDisk, .fullDisk, .noDescriptors, .clockStep, .clockLeap, .clockBehind:
-            disturbMachine(of: node, with: fault, milliseconds: milliseconds)
+        case .stalledDisk, .slowDisk, .fullDisk, .noDescriptors:
+            disturbDisk(of: node, with: fault, milliseconds: milliseconds)
+        case .clockStep, .clockLeap, .clockBehind: disturbClock(of: node, with: fault, milliseconds: milliseconds)
         case .flush: flush(at: node)
         case .undo: undoDeletion(at: node)
         case .setting: changeSetting(at: node)
         case .rotation: rotateSecret(at: node)
-        case .upgrade: client(node.id).call("A2.UPGRADE 3")
+        case .upgrade: raiseFormatLevel(at: node)
         }
     }
 
@@ -160,18 +189,26 @@ extension SimulatedCluster {
     }
 
     private func strike(_ node: SimulatedNode, _ process: SimProcess, with fault: Fault, milliseconds: Int) {
-        disturbing(.widespread, stopped: [node]) {
-            // Another incident may be working on the node, so it must never find the process missing.
-            if [.kill, .powerLoss].contains(fault), node.isMember, !node.isAskedToStop, process.state == .running {
+        switch fault {
+        // Another incident may be working on the node, so it must never find the process missing.
+        case .kill where node.isMember && !node.isAskedToStop, .powerLoss where node.isMember && !node.isAskedToStop:
+            guard process.state == .running else { return }
+            disturbing(.crash, [node]) {
                 end(node, losesPower: fault == .powerLoss)
                 start(node)
+                wait {
+                    node.isMember
+                        ? client(node.id).call("A2.READY").errorText.map { "node \(node.id) says \($0)" } : nil
+                }
             }
-            if fault == .pause { pass(milliseconds: milliseconds) }
+        case .pause:
+            disturbing(.outage, [node]) { stalling(node) { lasting(milliseconds: milliseconds) } }
             process.setPaused(false)
-            if fault == .isolation { cutting(paths(node)) { pass(milliseconds: milliseconds) } }
-            if fault == .restart, node.isMember, !node.isBusy { inject(.restart, node: node.id, milliseconds: 0) }
-            wait {
-                node.isMember ? client(node.id).call("A2.READY").errorText.map { "node \(node.id) says \($0)" } : nil
+        default:
+            process.setPaused(false)
+            if fault == .isolation { isolate(node) { lasting(milliseconds: milliseconds) } }
+            if fault == .restart, node.isMember, !node.busyParts.contains(.process) {
+                inject(.restart, node: node.id, milliseconds: 0)
             }
         }
     }
@@ -180,31 +217,13 @@ extension SimulatedCluster {
 
     /// The region keeps its number of copies without the node, and a keyspace its three voters.
     private func isDispensable(_ node: SimulatedNode) -> Bool {
-        neighbourCount(node) > (layout.copies ?? 1) && members.count > 3
-    }
-
-    func disturbing(
-        _ severity: Guarantees.Severity, stopped: [SimulatedNode] = [], isolated: [SimulatedNode] = [],
-        _ body: () -> Void
-    ) {
-        var disturbance = Guarantees.Disturbance(
-            severity: severity, stoppedNodes: stopped.map(\.id), isolatedNodes: isolated.map(\.id))
-        let copies = (stopped + isolated).map { min(layout.copies ?? .max, neighbourCount($0)) }.min() ?? .max
-        if copies < 2 { disturbance.unprotected.append(.spread) }
-        // With full copies, a lost member still counts towards the size of a quorum.
-        if copies < 3 + (layout.copies == nil ? lostCount : 0) { disturbance.unprotected.append(.quorum) }
-        if members.count < 3 || lostCount > 0 { disturbance.unprotected.append(.strong) }
-        disturbance.startMilliseconds = nowMilliseconds
-        let index = guarantees.disturbances.count
-        guarantees.disturbances.append(disturbance)
-        body()
-        guarantees.disturbances[index].endMilliseconds = nowMilliseconds
+        neighbourCount(node) > (layout.copies ?? 1) && members.count > (layout.hasKeyspace || hasConversions ? 3 : 1)
     }
 
     // MARK: Processes
 
     func restart(_ node: SimulatedNode, meanwhile: () -> Void = {}) {
-        disturbing(.orderly, stopped: [node]) {
+        disturbing(.shutdown, [node]) {
             checkCounters(of: node)
             stop(node)
             meanwhile()
@@ -216,7 +235,7 @@ extension SimulatedCluster {
     }
 
     func crash(_ nodes: [SimulatedNode], losesPower: Bool, meanwhile: () -> Void = {}) {
-        disturbing(nodes.count == 1 ? .singleNode : .widespread, stopped: nodes) {
+        disturbing(.crash, nodes) {
             for node in nodes { end(node, losesPower: losesPower) }
             meanwhile()
             for node in nodes { start(node) }
@@ -224,26 +243,34 @@ extension SimulatedCluster {
         }
     }
 
+    private func loseRegion(of node: SimulatedNode, meanwhile: () -> Void) {
+        let others = members.filter { $0.region == node.region && $0 !== node && !$0.busyParts.contains(.process) }
+        for other in others { other.busyParts.insert(.process) }
+        crash([node] + others, losesPower: true, meanwhile: meanwhile)
+        for other in others { other.busyParts.remove(.process) }
+    }
+
     private func end(_ node: SimulatedNode, losesPower: Bool) {
         if losesPower { node.process?.losePower() } else { node.process?.kill() }
-        if nowMilliseconds <= node.misdatedUntilMilliseconds {
-            guarantees.misdatedCrashMilliseconds.append(nowMilliseconds)
-        }
         guard layout.fsync != "always" else { return }
-        guarantees.lossMilliseconds.append(nowMilliseconds)
-        // A paused process syncs nothing.
-        if let pause = node.latestPause, pause.upperBound > nowMilliseconds - Guarantees.lossMillisecondsMax {
-            guarantees.lossMilliseconds.append(pause.lowerBound)
-        }
+        // The two seconds are those in which the node has last been able to sync.
+        let stalls = node.stalls.filter { $0.upperBound > nowMilliseconds - Guarantees.unsyncedMillisecondsMax }
+        let start = (stalls.map(\.lowerBound).min() ?? nowMilliseconds) - Guarantees.unsyncedMillisecondsMax
+        guarantees.losses.append(Loss(node: node.id, excuse: .unsyncedWrites, period: start...nowMilliseconds))
+    }
+
+    /// The node syncs nothing while `body` runs.
+    func stalling(_ node: SimulatedNode, _ body: () -> Void) {
+        let (index, start) = (node.stalls.count, nowMilliseconds)
+        node.stalls.append(start...Int64.max)
+        body()
+        node.stalls[index] = start...nowMilliseconds
     }
 
     func pause(_ node: SimulatedNode, meanwhile: () -> Void) {
-        disturbing(.singleNode, stopped: [node]) {
+        disturbing(.outage, [node]) {
             node.process?.setPaused(true)
-            let start = nowMilliseconds
-            node.latestPause = start...Int64.max
-            meanwhile()
-            node.latestPause = start...nowMilliseconds
+            stalling(node, meanwhile)
             node.process?.setPaused(false)
         }
     }
@@ -251,84 +278,107 @@ extension SimulatedCluster {
     /// Anti-entropy repairs a divergence, which would hide it.
     func checkCounters(of node: SimulatedNode) {
         let info = info(node, "everything")
-        // An isolated clone writes even without clients, to keep up its quotas and streams. Its contacts count as forks.
-        let hasForkedClone = clones.contains { $0.hasLogged("accepts writes") && $0.hasLogged("has written since") }
-        for name in ["a2_keys_diverged"] + (hasForkedClone ? [] : ["a2_forks"]) {
-            expect(info[name] == "0", "node \(node.id) reports \(name)")
-        }
+        expect(info["a2_keys_diverged"] == "0", "node \(node.id) reports a2_keys_diverged")
+        expect(info.integer("a2_forks") == node.forksOfClones, "node \(node.id) reports a2_forks")
     }
 
     // MARK: Membership
 
-    func join(inRegion region: Int) {
-        let node = addNode(inRegion: region)
-        node.isBusy = true
-        disturbing(.orderly, stopped: [node]) {
-            start(node)
-            awaitReady([node])
-        }
-        node.isBusy = false
-        pass(milliseconds: 1000)
-        awaitPlacement()
-    }
-
-    func leave(_ node: SimulatedNode, losesPower: Bool) {
-        expectedErrors.append("this node has left")
-        disturbing(losesPower ? .singleNode : .orderly, stopped: [node]) {
-            ask(node, "A2.LEAVE")
-            if losesPower {
-                end(node, losesPower: true)
-                start(node)
-            }
-            awaitDeparture(of: node)
-            stop(node)
-            node.isMember = false
-            awaitPlacement()
-        }
-    }
-
-    /// The cluster is healthy at first, so only the node's last writes can lack another copy.
-    func expel(_ node: SimulatedNode, afterMilliseconds milliseconds: Int) {
-        guard layout.copies != 1 else { return }
-        awaitPlacement()
-        pass(milliseconds: 2000)
-        disturbing(.singleNode, stopped: [node]) {
-            node.process?.losePower()
-            node.isMember = false
-            guarantees.lossMilliseconds.append(nowMilliseconds)
-            pass(milliseconds: milliseconds)
-            ask(pick(members), "A2.EXPEL \(node.id)")
-            awaitDeparture(of: node)
-            awaitPlacement()
-        }
-    }
-
-    func lose(_ node: SimulatedNode) {
-        disturbing(.singleNode, stopped: [node]) {
-            node.process?.losePower()
-            node.isMember = false
-            lostCount += 1
-            guarantees.lossMilliseconds.append(nowMilliseconds)
-            awaitPlacement()
-            // The dead member's claims end a moment after the last substitute has its vote.
+    private func reweigh(_ node: SimulatedNode) {
+        changingPlacement {
+            ask(node, "CONFIG SET weight \(pick([20, 300]))")
             pass(milliseconds: 1000)
             awaitPlacement()
         }
     }
 
+    func join(inRegion region: Int) {
+        let node = addNode(inRegion: region)
+        node.busyParts = [.process]
+        changingPlacement {
+            disturbing(.shutdown, [node]) {
+                start(node)
+                awaitReady([node])
+            }
+            node.busyParts.remove(.process)
+            pass(milliseconds: 1000)
+            awaitPlacement()
+        }
+    }
+
+    func leave(_ node: SimulatedNode, losesPower: Bool) {
+        node.allowedErrors.append((["this node has left"], .max))
+        changingPlacement {
+            disturbing(.shutdown, [node]) {
+                ask(node, "A2.LEAVE")
+                if losesPower {
+                    disturbing(.crash, [node]) {
+                        end(node, losesPower: true)
+                        start(node)
+                    }
+                }
+                awaitDeparture(of: node)
+                stop(node)
+                node.isMember = false
+                awaitPlacement()
+            }
+        }
+    }
+
+    /// Afterwards only a node's last writes can lack another copy.
+    func awaitReplication() {
+        awaitPlacement()
+        pass(milliseconds: 2000)
+    }
+
+    func expel(_ node: SimulatedNode, afterMilliseconds milliseconds: Int) {
+        guard layout.copies != 1 else { return }
+        awaitReplication()
+        changingPlacement {
+            disturbing(.crash, [node]) {
+                node.process?.losePower()
+                node.isMember = false
+                noteLoss(ofDiskOf: node)
+                lasting(milliseconds: milliseconds)
+                ask(pick(members), "A2.EXPEL \(node.id)")
+                awaitDeparture(of: node)
+                awaitPlacement()
+            }
+        }
+    }
+
+    func lose(_ node: SimulatedNode) {
+        changingPlacement {
+            disturbing(.crash, [node]) {
+                node.process?.losePower()
+                node.isMember = false
+                lostNodes.append(node)
+                noteLoss(ofDiskOf: node)
+                awaitPlacement()
+                // The dead member's claims end a moment after the last substitute has its vote.
+                pass(milliseconds: 1000)
+                awaitPlacement()
+            }
+        }
+    }
+
     var survivesDiskLoss: Bool {
-        layout.copies != 1 && members.count > (layout.hasKeyspace ? 2 : 1) && (!layout.hasKeyspace || lostCount == 0)
+        layout.copies != 1 && members.count > (layout.hasKeyspace ? 2 : 1) && (!layout.hasKeyspace || lostNodes.isEmpty)
     }
 
     func replace(_ node: SimulatedNode) {
         guard survivesDiskLoss else { return }
-        awaitPlacement()
-        pass(milliseconds: 2000)
-        crash([node], losesPower: true) {
-            guarantees.lossMilliseconds.append(nowMilliseconds)
-            replaceDisk(of: node)
+        awaitReplication()
+        changingPlacement {
+            disturbing(.crash, [node]) {
+                node.process?.losePower()
+                noteLoss(ofDiskOf: node)
+                replaceDisk(of: node)
+                start(node)
+                awaitReady([node])
+                awaitPlacement()
+            }
         }
-        disturbing(.singleNode, stopped: [node], awaitPlacement)
     }
 
     func awaitDeparture(of node: SimulatedNode) {
@@ -342,137 +392,6 @@ extension SimulatedCluster {
                 }
                 return voters.contains { $0["node"]?.integer == id } ? "node \(id) is still a voter" : nil
             }
-        }
-    }
-
-    // MARK: Networks, disks and clocks
-
-    func isolate(_ node: SimulatedNode, meanwhile: () -> Void) {
-        disturbing(.singleNode, isolated: [node]) { cutting(paths(node), meanwhile) }
-    }
-
-    /// The memory creeps up, which makes the node wait again and again.
-    func pressMemory(of node: SimulatedNode, milliseconds: Int) {
-        disturbing(.singleNode, isolated: [node]) {
-            let limitBytes = Int(info(node, "memory").integer("a2_memory_limit") ?? 0)
-            for step in 0...milliseconds / 1500 {
-                node.process?.residentBytes = limitBytes - limitBytes / 19 + min(step, 1) * limitBytes / 100
-                pass(milliseconds: min(milliseconds, 1500))
-            }
-            node.process?.residentBytes = 0
-            pass(milliseconds: 300)
-        }
-    }
-
-    /// As on a full disk, the node fails the writes that others forward to it too.
-    private func fillProcess(of node: SimulatedNode, milliseconds: Int) {
-        disturbing(.widespread, stopped: [node]) {
-            node.process?.residentBytes = Int(info(node, "memory").integer("a2_memory_limit") ?? 0) / 100 * 99
-            pass(milliseconds: 1200 + milliseconds)
-            node.process?.residentBytes = 0
-            // The states that did not fit are requested again.
-            pass(milliseconds: 6000)
-        }
-    }
-
-    private func tightenMemory(of node: SimulatedNode, milliseconds: Int) {
-        guard layout.evictionPolicy == nil, !layout.spills else { return }
-        disturbing(.singleNode, isolated: [node]) {
-            // This leaves about 50 KB for data.
-            client(node.id).call("CONFIG SET maxmemory 0 memory-limit 95630kb")
-            pass(milliseconds: milliseconds)
-            client(node.id).call("CONFIG SET memory-limit 0")
-            // The states that did not fit are requested again.
-            pass(milliseconds: 6000)
-        }
-    }
-
-    private func disturbLink(of node: SimulatedNode, with fault: Fault, milliseconds: Int) {
-        guard members.count > 1 else { return }
-        let other = pick(members.filter { $0 !== node })
-        let affected = Array(paths(node, other).prefix(pick([1, 2])))
-        note("the other end is node \(other.id), in \(affected.count) directions")
-        // The ends of a slow, lossy or narrow link serve their own clients at its pace.
-        disturbing(.singleNode, isolated: [node, other]) {
-            switch fault {
-            case .brokenLink: cutting(affected) { pass(milliseconds: milliseconds) }
-            case .slowLink:
-                let delay = pick([20_000, 300_000])
-                for path in affected { path.delayMicroseconds += delay }
-                pass(milliseconds: milliseconds)
-                for path in affected { path.delayMicroseconds -= delay }
-            case .lateMessages:
-                let delayMilliseconds = pick([300, 2000])
-                for _ in 0...milliseconds / delayMilliseconds {
-                    for path in affected { path.delayMicroseconds += delayMilliseconds * 1000 }
-                    pass(milliseconds: 20)
-                    for path in affected { path.delayMicroseconds -= delayMilliseconds * 1000 }
-                    pass(milliseconds: delayMilliseconds + 100)
-                }
-            case .lossyLink, .narrowLink:
-                for path in affected {
-                    if fault == .lossyLink {
-                        path.lossPercent = pick([2, 30])
-                    } else {
-                        path.bytesPerMillisecond = pick([2, 50])
-                    }
-                }
-                pass(milliseconds: milliseconds)
-                for path in affected {
-                    path.lossPercent = 0
-                    path.bytesPerMillisecond = nil
-                }
-            default:
-                for _ in 0..<8 {
-                    network.resetConnections(between: node.id, and: other.id, percent: 60)
-                    pass(milliseconds: random(below: 600))
-                }
-            }
-        }
-    }
-
-    private func banDials(to node: SimulatedNode, milliseconds: Int) {
-        let others = nodes.filter { $0 !== node }
-        disturbing(.singleNode, isolated: [node]) {
-            for other in others {
-                network.path(from: other.id, to: node.id).dialBans += 1
-                network.resetConnections(between: other.id, and: node.id)
-            }
-            pass(milliseconds: milliseconds)
-            for other in others { network.path(from: other.id, to: node.id).dialBans -= 1 }
-        }
-    }
-
-    private func disturbMachine(of node: SimulatedNode, with fault: Fault, milliseconds: Int) {
-        let machine = node.machine
-        let offset = machine.wallOffsetMilliseconds
-        // Of two nodes that disagree, the one whose clock is ahead stops writing.
-        let severity: Guarantees.Severity = Fault.clocks.contains(fault) ? .widespread : .singleNode
-        disturbing(severity, stopped: fault == .clockBehind && members.count < 3 ? members : [node]) {
-            switch fault {
-            case .stalledDisk: machine.stalledPath = "/"
-            case .slowDisk: machine.slowSync = ("/", pick([100_000, 1_500_000]))
-            case .fullDisk:
-                expectedErrors += ["No space left", "the disk is full"]
-                machine.disk.capacityBytes = machine.disk.usedBytes
-            case .noDescriptors:
-                expectedErrors.append("open files")
-                machine.lacksDescriptors = true
-            case .clockLeap where members.count > 1, .clockBehind:
-                expectedErrors.append("clock")
-                machine.wallOffsetMilliseconds += fault == .clockLeap ? 86_400_000 : -3_600_000
-            default: machine.wallOffsetMilliseconds += Int64(random(below: 6001)) - 3000
-            }
-            if fault == .clockBehind { node.misdatedUntilMilliseconds = nowMilliseconds + Int64(milliseconds) + 4000 }
-            if machine.wallOffsetMilliseconds != offset {
-                clockErrors.append((nowMilliseconds, abs(machine.wallOffsetMilliseconds - offset)))
-            }
-            pass(milliseconds: milliseconds)
-            machine.stalledPath = nil
-            machine.lacksDescriptors = false
-            machine.slowSync = nil
-            machine.disk.capacityBytes = .max
-            machine.wallOffsetMilliseconds = offset
         }
     }
 }

@@ -26,6 +26,7 @@ extension Scenario {
         self.init(
             layout: Self.layout(&dice), clients: [], faults: [], thinkMilliseconds: dice.pick([15, 100, 100, 300]))
         drawFaults(&dice)
+        fitLayoutToFaults(&dice)
         if mayLoseMember, dice.chance(percent: 20) { loseMember() }
         layout.readsNextFormat = has(.upgrade)
         if has(.rotation) { layout.hasSecret = true }
@@ -36,11 +37,29 @@ extension Scenario {
         {
             clients.append(.leases)
         }
+        if has(.olderCopy) || has(.rollback), keepsCRDTKeys, !clients.contains(.counters) { clients.append(.counters) }
         // Busy clients of many workloads would make one run cost as much as ten others.
         if clients.count * layout.regions.reduce(0, +) > 12 { thinkMilliseconds = 300 }
     }
 
     func has(_ fault: Fault) -> Bool { faults.joined().contains { $0.fault == fault } }
+
+    private var keepsCRDTKeys: Bool { layout.evictionPolicy?.hasPrefix("allkeys") != true }
+
+    /// Some faults do nothing new in most layouts.
+    private mutating func fitLayoutToFaults(_ dice: inout Dice) {
+        if has(.regionLoss) || has(.regionIsolation), layout.regions.count == 1 {
+            layout.regions += dice.pick([[1], [2], [1, 1]])
+        } else if has(.split) || has(.overlappingSplit) {
+            layout.regions[0] += max(dice.pick([4, 4, 5]) - layout.regions.reduce(0, +), 0)
+        } else if has(.leaveBesideJoiner), dice.chance(percent: 50) {
+            layout.regions = [2]
+            layout.copies = nil
+            layout.hasKeyspace = false
+        } else if [.expel, .leave, .interruptedLeave].contains(where: has), dice.chance(percent: 60) {
+            layout.regions[0] += max(4 - layout.regions.reduce(0, +), 0)
+        }
+    }
 
     private static func layout(_ dice: inout Dice) -> Layout {
         var layout = Layout(regions: [dice.pick([1, 2, 2, 3, 3, 4])])
@@ -79,7 +98,8 @@ extension Scenario {
         let favorite = dice.pick(ids)
         func incident(_ fault: Fault) -> Incident {
             let id = dice.chance(percent: 40) ? favorite : dice.pick(ids)
-            return Incident(fault, at: .node(id), milliseconds: dice.pick(Incident.usualMilliseconds))
+            let lengths = dice.chance(percent: 6) ? Incident.longMilliseconds : Incident.usualMilliseconds
+            return Incident(fault, at: .node(id), milliseconds: dice.pick(lengths))
         }
         for _ in 0..<dice.pick([2, 3, 4, 6]) {
             var group = [incident(dice.pick(first))]
@@ -122,7 +142,7 @@ extension Scenario {
             + faults.map {
                 [
                     .reweigh, .leave, .interruptedLeave, .expel, .olderCopy, .rollback, .moveDirectory,
-                    .leaveBesideJoiner,
+                    .leaveBesideJoiner, .damagedFile,
                 ]
                 .contains($0[0].fault)
                     ? [Incident(.replace, at: $0[0].target)] : $0
@@ -131,7 +151,6 @@ extension Scenario {
 
     private mutating func drawClients(_ dice: inout Dice) {
         let nodeCount = layout.regions.reduce(0, +)
-        let keepsCRDTKeys = layout.evictionPolicy?.hasPrefix("allkeys") != true
         // A conversion needs every member, and its keyspace a quorum.
         let keepsQuorum = nodeCount > 2 || !Fault.diskLosses.contains(where: has)
         let converts = keepsCRDTKeys && !has(.lose) && keepsQuorum && dice.chance(percent: 35)
@@ -140,7 +159,7 @@ extension Scenario {
         var choices: [Clients] =
             [.bulk] + services.flatMap { [.sessions($0), .queue($0), .accounts($0), .accounts($0)] }
         if layout.hasKeyspace { choices += [.linearizable, .watch] + (nodeCount > 2 ? [.leases] : []) }
-        if keepsCRDTKeys { choices += [.mixed, .quotas] }
+        if keepsCRDTKeys { choices += [.mixed, .quotas, .counters] }
         // Some of its keys have a TTL.
         if layout.evictionPolicy == nil { choices.append(.ledger) }
         if keepsCRDTKeys, layout.copies == 3, layout.fsync == "always" { choices.append(.quorum) }
@@ -168,7 +187,8 @@ extension Scenario {
             "secret": layout.hasSecret, "everysec": layout.fsync == "everysec",
             "\(layout.consistency) by default": true,
         ]
-        let incidents = faults.joined().map { $0.target == .probe ? "strike" : "\($0.fault)" }
+        var incidents = faults.joined().map { $0.target == .probe ? "strike" : "\($0.fault)" }
+        if faults.joined().contains(where: { $0.milliseconds > 60_000 }) { incidents.append("minutes") }
         let workloads = clients.map { String("\($0)".prefix { $0 != "(" }) }
         return Set(traits.filter(\.value).keys + incidents + workloads).sorted()
     }

@@ -12,7 +12,7 @@ struct Scenario: Sendable {
         case ledger, quorum
         /// The clients of `a2 bench linearizable`.
         case linearizable
-        case watch, leases, quotas, conversions, mixed, bulk, migration, backups
+        case counters, watch, leases, quotas, conversions, mixed, bulk, migration, backups
     }
 
     var layout: Layout
@@ -70,10 +70,17 @@ extension Scenario: CustomStringConvertible {
 }
 
 protocol ClientWorkload: AnyObject {
+    var cluster: SimulatedCluster { get }
     /// Each function makes one call of a client of that node. The clients run side by side.
     func clients(at node: SimulatedNode) -> [() -> Void]
-    /// The final checks, once the clients have stopped and the cluster is whole.
+    /// The operations that have to succeed once the faults have ended and the clients have stopped.
+    func finish()
+    /// The final checks, when all copies agree.
     func audit()
+}
+
+extension ClientWorkload {
+    func finish() {}
 }
 
 extension SimulatedCluster {
@@ -88,6 +95,7 @@ extension SimulatedCluster {
         case .queue(let service): QueueWorkload(service, on: self)
         case .search(let service): SearchWorkload(service, on: self)
         case .accounts(let service): AccountWorkload(service, on: self)
+        case .counters: CounterWorkload(on: self)
         case .leases: LeaseWorkload(on: self)
         case .mixed: MixedWorkload(on: self)
         case .backups: BackupWorkload(on: self)
@@ -113,6 +121,7 @@ extension SimulatedCluster {
                     while isServing, node.isMember {
                         call()
                         pass(milliseconds: random(below: 2 * pauseMilliseconds + 1))
+                        for _ in 0..<8 where calmCount > 0 { pass(milliseconds: 250) }
                     }
                 })
         }
@@ -132,12 +141,17 @@ extension SimulatedCluster {
         pass(milliseconds: 500)
         body()
         pass(milliseconds: 500)
+        awaitSuccessOfEachClient()
         isServing = false
         for join in threads { join() }
         awaitReady(members)
         awaitPlacement()
+        for workload in workloads { workload.finish() }
+        while !finalSteps.isEmpty { finalSteps.removeFirst()() }
         awaitAgreement()
+        for check in finalChecks { check() }
         for workload in workloads { workload.audit() }
+        awaitHealth()
         for node in members { checkCounters(of: node) }
         checkIdleness()
     }
@@ -149,7 +163,7 @@ extension SimulatedCluster {
         let visits = node.process?.visitsInLongestTurn(ofThread: "a2-peers") ?? 0
         // Links between regions are compressed, so their bytes do not tell how much work they bring.
         expect(
-            !layout.hasSmallLimits || layout.regions.count > 1 || visits < Self.peerTurnVisitsMax,
+            !layout.hasSmallLimits || layout.regions.count > 1 || visits < Self.peerTurnVisitsMax + accountCellCount,
             "the peer thread of node \(node.id) has made \(visits) visits in one turn, without serving its links")
     }
 

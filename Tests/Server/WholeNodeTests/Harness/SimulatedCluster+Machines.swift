@@ -14,6 +14,7 @@ extension SimulatedCluster {
         let clone = SimulatedNode(SimMachine(number: 200 + clones.count, network), region: node.region)
         clone.original = node
         clone.isMember = false
+        clone.allowedErrors = [(["another process runs as node", "is a clone or was rolled back"], .max)]
         clone.machine.disk = node.machine.disk.volumeSnapshot(seed: newSeed())
         clone.machine.environment = node.machine.environment
         clone.machine.hasSmallLimits = node.machine.hasSmallLimits
@@ -36,12 +37,16 @@ extension SimulatedCluster {
         let isIsolated = random(below: 3) == 0
         cutting(isIsolated ? paths(clone) : []) {
             start(clone)
-            if isIsolated { pass(milliseconds: milliseconds) }
+            if isIsolated { lasting(milliseconds: milliseconds) }
         }
-        pass(milliseconds: isIsolated ? 6000 : milliseconds)
+        lasting(milliseconds: isIsolated ? 6000 : milliseconds)
         let reply = client(clone.id).call("SET written-on-clone 1")
         clone.process?.losePower()
         expect(reply.isError, "the clone of node \(node.id) accepts a write")
+        // An isolated clone writes even without clients, to keep up its quotas and streams.
+        guard isIsolated, clone.hasLogged("has written since") else { return }
+        pass(milliseconds: 1500)
+        for member in members { member.forksOfClones = figure("a2_forks", at: member.id) }
     }
 
     // MARK: Directories
@@ -52,19 +57,26 @@ extension SimulatedCluster {
         awaitPlacement()
         let disk = node.machine.disk
         let earlier = isInPlace ? disk.volumeSnapshot(seed: newSeed()) : disk.copyOfFiles(seed: newSeed())
-        pass(milliseconds: milliseconds + (isInPlace ? Self.noticedRollbackMillisecondsMin : 0))
+        lasting(milliseconds: milliseconds + (isInPlace ? Self.noticedRollbackMillisecondsMin : 0))
         if random(below: 4) == 0 { restart(node) }
-        disturbing(.singleNode, stopped: [node]) {
-            if random(below: 2) == 0 {
-                stop(node)
-            } else {
-                node.process?.losePower()
-                guarantees.lossMilliseconds.append(nowMilliseconds)
+        awaitReplication()
+        changingPlacement {
+            disturbing(.crash, [node]) {
+                if random(below: 2) == 0 {
+                    stop(node)
+                } else {
+                    node.process?.losePower()
+                    noteLoss(ofDiskOf: node)
+                }
+                node.machine.disk = earlier
+                // The frames of the peers may arrive long before the states with the node's own writes.
+                let outgoing = members.filter { $0 !== node }.map { network.path(from: node.id, to: $0.id) }
+                delaying(outgoing, microseconds: pick([0, 80_000])) {
+                    start(node)
+                    awaitReady([node])
+                }
+                awaitPlacement()
             }
-            node.machine.disk = earlier
-            start(node)
-            awaitReady([node])
-            awaitPlacement()
         }
     }
 
@@ -76,12 +88,21 @@ extension SimulatedCluster {
 
     /// Loading takes seconds, as it does with real amounts of data.
     private func withSlowLinks(of node: SimulatedNode, _ body: () -> Void) {
+        let microseconds = pick([0, 50_000, 200_000])
         // Partitions move four at a time, in several round trips each.
-        let delayMicroseconds = pick(layout.copies == nil ? [0, 50_000, 200_000] : [0, 10_000, 50_000])
-        let slowed = paths(node)
-        for path in slowed { path.delayMicroseconds += delayMicroseconds }
-        body()
-        for path in slowed { path.delayMicroseconds -= delayMicroseconds }
+        repairMilliseconds = nowMilliseconds + (layout.copies != nil && microseconds > 50_000 ? 240_000 : 0)
+        var isLoading = true
+        // Busy clients write more than such links carry.
+        let slowClients = concurrently { [self] in
+            let end = nowMilliseconds + 5000
+            while isLoading {
+                if nowMilliseconds < end { pass(milliseconds: 20) } else { calmly { pass(milliseconds: 20) } }
+            }
+        }
+        delaying(paths(node), microseconds: microseconds, body)
+        isLoading = false
+        slowClients()
+        repairMilliseconds = nowMilliseconds
     }
 
     /// Each of three nodes gets an empty disk as soon as the one before it is ready.
@@ -89,16 +110,18 @@ extension SimulatedCluster {
         guard survivesDiskLoss else { return }
         awaitPlacement()
         let turns = ([first] + members.filter { $0 !== first }).prefix(3)
-        disturbing(.widespread, stopped: Array(turns)) {
+        changingPlacement {
             for node in turns {
-                stop(node)
-                replaceDisk(of: node)
-                withSlowLinks(of: node) {
-                    start(node)
-                    awaitReady([node])
+                disturbing(.crash, [node]) {
+                    stop(node)
+                    replaceDisk(of: node)
+                    withSlowLinks(of: node) {
+                        start(node)
+                        awaitReady([node])
+                    }
+                    // With spread data, the guide waits for a healthy cluster.
+                    if layout.copies != nil { awaitPlacement() }
                 }
-                // With spread data, the guide waits for a healthy cluster.
-                if layout.copies != nil { awaitPlacement() }
             }
             awaitPlacement()
         }
@@ -109,29 +132,35 @@ extension SimulatedCluster {
         awaitPlacement()
         let peer = members.count == 2 && survivesDiskLoss ? members.first { $0 !== node } : nil
         let joiner = peer ?? addNode(inRegion: node.region)
-        expectedErrors.append("this node has left")
-        disturbing(.widespread, stopped: [node, joiner]) {
-            if let peer {
-                stop(peer)
-                replaceDisk(of: peer)
-            }
-            withSlowLinks(of: joiner) {
-                let linkCount = node.log.count { $0.contains("linked from node \(joiner.id) ") }
-                start(joiner)
-                wait {
-                    node.log.count { $0.contains("linked from node \(joiner.id) ") } > linkCount
-                        ? nil : "node \(joiner.id) does not join"
+        node.allowedErrors.append((["this node has left"], .max))
+        changingPlacement {
+            disturbing(.slowness, [joiner]) {
+                if let peer {
+                    stop(peer)
+                    replaceDisk(of: peer)
                 }
-                ask(node, "A2.LEAVE")
-                wait(milliseconds: 120_000) {
-                    node.hasLogged("has left the cluster and can be stopped") ? nil : "node \(node.id) does not leave"
-                }
-                stop(node)
-                node.isMember = false
+                withSlowLinks(of: joiner) { leave(node, whileStarting: joiner) }
+                awaitReady([joiner])
+                awaitPlacement()
             }
-            awaitReady([joiner])
-            awaitPlacement()
         }
         if peer != nil { join(inRegion: node.region) }
+    }
+
+    private func leave(_ node: SimulatedNode, whileStarting joiner: SimulatedNode) {
+        let linkCount = node.log.count { $0.contains("linked from node \(joiner.id) ") }
+        start(joiner)
+        wait {
+            node.log.count { $0.contains("linked from node \(joiner.id) ") } > linkCount
+                ? nil : "node \(joiner.id) does not join"
+        }
+        disturbing(.shutdown, [node]) {
+            ask(node, "A2.LEAVE")
+            wait(milliseconds: 120_000) {
+                node.hasLogged("has left the cluster and can be stopped") ? nil : "node \(node.id) does not leave"
+            }
+            stop(node)
+            node.isMember = false
+        }
     }
 }

@@ -20,16 +20,19 @@ final class SimulatedNode {
     var isAskedToStop = false
     /// False once the node has left or was expelled.
     var isMember = true
-    /// A fault is working on the node, so no other picks it.
-    var isBusy = false
+    /// Faults are working on these, so no other picks them.
+    var busyParts: Set<Fault.Part> = []
     /// With a name, the cluster assigns the node id.
     var name: String?
     var options: [String] = []
     /// Without the option peer, a node knows only the members on its disk.
     var hasSeeds = true
-    /// Until when its bookings of quotas may be dated by a clock that was far behind.
-    var misdatedUntilMilliseconds: Int64 = -1
-    var latestPause: ClosedRange<Int64>?
+    /// The periods in which it was paused, or its disk hung.
+    var stalls: [ClosedRange<Int64>] = []
+    /// Parts of the lines that faults allow it to log as errors.
+    var allowedErrors: [(texts: [String], untilMilliseconds: Int64)] = []
+    /// How often its process has met a clone that has written. It counts each such contact as a fork.
+    var forksOfClones: Int64 = 0
     /// The node whose disk and configuration this machine has got.
     var original: SimulatedNode?
     /// Of all its processes.
@@ -52,20 +55,37 @@ final class SimulatedCluster {
         let failure: String?
         let trace: UInt64
         let simulatedMilliseconds: Int64
+        let tally: Tally
     }
 
     let layout: Layout
     let network: SimNetwork
     let store = SimStore()
-    var guarantees = Guarantees()
-    /// When a fault has set a clock wrong, and by how much.
-    var clockErrors: [(startMilliseconds: Int64, milliseconds: Int64)] = []
-    /// Parts of the lines that the nodes may log as errors.
+    var guarantees: Guarantees
+    var tally = Tally()
+    var judgedClients: [JudgedClient] = []
+    /// Parts of the lines that a directed story lets all nodes log as errors.
     var expectedErrors: [String] = []
     /// Members that are dead for good, and were not expelled.
-    var lostCount = 0
+    var lostNodes: [SimulatedNode] = []
+    /// The numbers of the calls of `changingPlacement` and of `calmly` that are under way.
+    var placementChangeCount = 0
+    var calmCount = 0
+    /// When the faults under way will have ended.
+    var repairMilliseconds: Int64 = 0
+    /// What operations have left for the quiet end of the run, and for the time when all copies agree.
+    var finalSteps: [() -> Void] = []
+    var finalChecks: [() -> Void] = []
+    /// With fewer than three clocks, the one that a node starts with dates its backups for ten minutes.
+    private(set) var hasStartedWithWrongClock = false
     /// Whether an operator adopts and releases the keys of `Service.converted`.
     var hasConversions = false
+    /// The cells that `AccountWorkload` has written. A resync merges a partition, which may have all of them, in one turn.
+    var accountCellCount = 0
+    /// Whether a database moves from a Redis server and back.
+    var hasMigration = false
+    /// That of the keyspace "s", as the log names it.
+    var keyspaceID: String?
     /// The scenario has the fault `fullProcess`.
     var fillsProcess = false
     /// Runs on the thread of the node that has reached the probe.
@@ -99,12 +119,14 @@ final class SimulatedCluster {
             node.machine.disk = SimDisk(seed: 0)
         }
         return Outcome(
-            failure: cluster.failure, trace: cluster.scheduler.trace, simulatedMilliseconds: cluster.nowMilliseconds)
+            failure: cluster.failure, trace: cluster.scheduler.trace, simulatedMilliseconds: cluster.nowMilliseconds,
+            tally: cluster.tally)
     }
 
     private init(_ layout: Layout, seed: UInt64, mutations: Mutations) {
         self.layout = layout
         self.mutations = mutations
+        guarantees = Guarantees(layout)
         scheduler = SimScheduler(seed: seed)
         network = SimNetwork(scheduler)
         network.windowBytes = pick([16 << 10, 256 << 10])
@@ -117,6 +139,7 @@ final class SimulatedCluster {
         for node in nodes { start(node) }
         awaitReady(nodes)
         awaitPlacement()
+        defer { readPlacement() }
         guard layout.hasKeyspace else { return }
         ask(self[1], "A2.KEYSPACE CREATE s PREFIX \(Layout.strongPrefix)")
         for node in nodes { ask(node, "A2.GET \(Layout.strongPrefix)") }
@@ -157,11 +180,11 @@ final class SimulatedCluster {
 
     func expect(_ condition: Bool, _ text: @autoclosure () -> String) { if !condition { fail(text()) } }
 
-    /// Polls until `obstacle` returns nil.
+    /// Polls until `obstacle` returns nil. The time counts from the end of the faults that are under way.
     func wait(milliseconds: Int64 = 60_000, _ obstacle: () -> String?) {
         let start = nowMilliseconds
         while let text = obstacle() {
-            expect(nowMilliseconds < start + milliseconds, "after \(milliseconds) ms, \(text)")
+            expect(nowMilliseconds < max(start, repairMilliseconds) + milliseconds, "after \(milliseconds) ms, \(text)")
             pass(milliseconds: min(20 + Int(nowMilliseconds - start) / 4, 500))
         }
     }
@@ -225,6 +248,7 @@ final class SimulatedCluster {
 
     func start(_ node: SimulatedNode) {
         note("node \(node.id) starts")
+        if members.count < 3, abs(node.machine.wallOffsetMilliseconds) > 50 { hasStartedWithWrongClock = true }
         let process = SimProcess(on: node.machine, mutations: mutations) { [self] in
             do {
                 let flags = try ParsedArguments(.serve, arguments(of: node)).options
@@ -243,16 +267,22 @@ final class SimulatedCluster {
         process.onOutput = { [self] line in
             note("[\(node.id)] \(line.dropLast())")
             node.log.append(line)
+            followVoters(inLogLine: line)
             expect(
                 !["impossible", "malformed"].contains(where: line.contains), "node \(node.id) rejects a peer: \(line)")
-            expect(
-                !line.hasPrefix("<3>") || node.original != nil || expectedErrors.contains(where: line.contains),
-                "node \(node.id) logs \(line)")
+            guard line.hasPrefix("<3>") else { return }
+            let allowed = node.allowedErrors.filter { nowMilliseconds <= $0.untilMilliseconds }.flatMap(\.texts)
+            expect((allowed + expectedErrors).contains(where: line.contains), "node \(node.id) logs \(line)")
         }
-        process.onExit = { [self] in expect(node.isAskedToStop && $0 == 0, "node \(node.id) exits with \($0)") }
         process.onProbe = { [self] in onProbe?(node, $0.description) }
         node.process = process
         node.isAskedToStop = false
+        node.forksOfClones = 0
+        watchExit(of: node)
+    }
+
+    func watchExit(of node: SimulatedNode) {
+        node.process?.onExit = { [self] in expect(node.isAskedToStop && $0 == 0, "node \(node.id) exits with \($0)") }
     }
 
     /// Runs a tool of a2 on the node's machine, and waits for its end.
@@ -329,10 +359,10 @@ final class SimulatedCluster {
                 guard node.isMember else { return nil }
                 var wanted = [
                     ("a2_peers_up", members.count - 1), ("a2_plan_pending", 0),
-                    (lostCount > 0 ? "a2_partitions_short" : "a2_moves", 0), ("a2_catching_up", 0),
+                    (lostNodes.isEmpty ? "a2_moves" : "a2_partitions_short", 0), ("a2_catching_up", 0),
                 ]
                 // Beside a dead member, only a third copy lets a new one earn its vote.
-                if lostCount == 0 || layout.copies == 3 { wanted.append(("a2_votes_pending", 0)) }
+                if lostNodes.isEmpty || layout.copies == 3 { wanted.append(("a2_votes_pending", 0)) }
                 let open = wanted.first { info[$0.0] != "\($0.1)" }
                 return open.map { "node \(node.id) has \($0.0):\(info[$0.0] ?? "")" }
             }

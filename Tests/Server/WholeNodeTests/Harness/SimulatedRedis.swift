@@ -67,6 +67,7 @@ final class SimulatedRedis {
         case ("INCR", let key):
             counters[key, default: 0] += 1
             return ":\(counters[key] ?? 0)\r\n"
+        case ("GET", let key): return counters[key].map { bulk("\($0)") } ?? "$-1\r\n"
         case ("SET", let key): counters[key] = Int(words[2])
         case ("FLUSHALL", _): counters = [:]
         case ("INFO", _):

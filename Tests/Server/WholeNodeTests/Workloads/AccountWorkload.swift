@@ -11,14 +11,15 @@ final class AccountWorkload: ClientWorkload {
     private struct Account {
         let tag: String
         var attempted: Set<Int> = []
-        var acknowledged: [(number: Int, milliseconds: Int64)] = []
-        /// For each of `singleIncrements`, the times of the acknowledged ones, and how many more may have run.
-        var singles = [(milliseconds: [Int64], uncertainCount: Int)](repeating: ([], 0), count: 4)
-        var delivered: [Int] = []
+        var acknowledged: [(number: Int, request: Request)] = []
+        /// For each of `singleIncrements`, the acknowledged ones, and how many more may have run.
+        var singles = [(acknowledged: [Request], uncertainCount: Int)](repeating: ([], 0), count: 4)
+        /// By the number in an entry of the stream.
+        var deliveries: [Int: [Request]] = [:]
     }
 
     private let service: Service
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     private var accounts: [Account]
     private var lastNumber = 0
 
@@ -35,7 +36,7 @@ final class AccountWorkload: ClientWorkload {
         let setup = [#"JSON.SET @document $ {"sum":0,"single":0,"numbers":[]}"#, "XGROUP CREATE @stream g 0 MKSTREAM"]
         _ = cluster.ask(cluster[1], accounts.flatMap { Self.commands(setup, $0) })
         // No fault may lose these.
-        cluster.pass(milliseconds: Int(Guarantees.lossMillisecondsMax))
+        cluster.pass(milliseconds: Int(Guarantees.unsyncedMillisecondsMax))
     }
 
     private static func commands(_ lines: [String], _ account: Account) -> [[String]] {
@@ -43,7 +44,7 @@ final class AccountWorkload: ClientWorkload {
     }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
-        let client = JudgedClient(service, at: node, on: cluster)
+        let client = judgedClient(service, at: node)
         return [
             { [self] in
                 let index = cluster.random(below: accounts.count)
@@ -66,9 +67,9 @@ final class AccountWorkload: ClientWorkload {
             "XADD @stream * number \(number)",
         ]
         let writes = Self.commands(lines, accounts[index])
+        cluster.accountCellCount += writes.count
         let script = writes.map { "redis.call('\($0.joined(separator: "','"))')" }.joined(separator: " ")
         let keys = writes.map { $0[1] }
-        let start = cluster.nowMilliseconds
         accounts[index].attempted.insert(number)
         let isScript = cluster.random(below: 4) == 0
         let result = client.run(
@@ -77,16 +78,15 @@ final class AccountWorkload: ClientWorkload {
         guard let reply = result.replies?.last else { return }
         cluster.expect(
             !([reply] + (reply.elements ?? [])).contains(where: \.isError), "a transaction gives \(reply.leaves)")
-        accounts[index].acknowledged.append((number, start))
+        accounts[index].acknowledged.append((number, client.lastRequest))
     }
 
     private func increment(_ index: Int, _ client: JudgedClient) {
         let kind = cluster.random(below: Self.singleIncrements.count)
-        let start = cluster.nowMilliseconds
         switch client.run(Self.commands([Self.singleIncrements[kind].0], accounts[index])) {
         case .replied(let replies):
             cluster.expect(!replies[0].isError, "an increment gives \(replies[0].leaves)")
-            accounts[index].singles[kind].milliseconds.append(start)
+            accounts[index].singles[kind].acknowledged.append(client.lastRequest)
         case .uncertain: accounts[index].singles[kind].uncertainCount += 1
         case .refused: break
         }
@@ -99,7 +99,14 @@ final class AccountWorkload: ClientWorkload {
     private func consume(from index: Int, as consumer: String, _ client: JudgedClient) {
         let line = "XREADGROUP GROUP g \(consumer) COUNT 3 STREAMS @stream >"
         let entries = client.run(Self.commands([line], accounts[index])).replies?[0].elements?.first?.elements?.last
-        accounts[index].delivered += Self.numbers(inEntries: entries)
+        for number in Self.numbers(inEntries: entries) {
+            for first in accounts[index].deliveries[number] ?? [] {
+                cluster.require(
+                    cluster.guarantees.excuse(forRepetitionOf: first, by: client.lastRequest),
+                    for: "entry \(number) goes to \(consumer), and went to node \(first.node) at \(first.time)")
+            }
+            accounts[index].deliveries[number, default: []].append(client.lastRequest)
+        }
         guard let ids = entries?.elements?.map({ $0.leaves[0] }), !ids.isEmpty else { return }
         _ = client.run(Self.commands(["XACK @stream g " + ids.joined(separator: " ")], accounts[index]))
     }
@@ -122,9 +129,8 @@ final class AccountWorkload: ClientWorkload {
         let present = numbers("SMEMBERS @numbers")
         let name = "\(account.tag) on node \(node.id)"
         cluster.expect(account.attempted.isSuperset(of: present), "\(name) has a write that was refused")
-        for (number, milliseconds) in account.acknowledged where !present.contains(number) {
-            cluster.expect(
-                cluster.guarantees.allowsLoss(of: service, writtenAt: milliseconds), "\(name) has lost \(number)")
+        for (number, write) in account.acknowledged where !present.contains(number) {
+            requireExcuse(forLossOf: write, "\(name) has lost \(number)")
         }
         for line in ["GET @count", "GET @float", "HGET @hash sum", "ZSCORE @scores sum", "JSON.GET @document .sum"] {
             let found = numbers(line).first ?? 0
@@ -143,9 +149,9 @@ final class AccountWorkload: ClientWorkload {
     private func auditSingles(of account: Account, at node: SimulatedNode) {
         for ((_, line), writes) in zip(Self.singleIncrements, account.singles) {
             let found = Int(cluster.ask(node, Self.commands([line], account))[0].leaves.first ?? "") ?? 0
-            let safeCount = writes.milliseconds.count { !cluster.guarantees.allowsLoss(of: service, writtenAt: $0) }
-            let possible = safeCount...writes.milliseconds.count + writes.uncertainCount
-            cluster.expect(possible ~= found, "\(line) of \(account.tag) is \(found), not \(possible)")
+            judge(
+                count: found, of: "\(line) of \(account.tag)", acknowledged: writes.acknowledged,
+                uncertainCount: writes.uncertainCount)
         }
     }
 
@@ -155,11 +161,8 @@ final class AccountWorkload: ClientWorkload {
         // A node that shares the group with others hands out entries only in its turn.
         cluster.wait(milliseconds: 10_000) {
             let pending = Self.numbers(inEntries: cluster.ask(node, Self.commands(lines, account))[1].elements?[1])
-            let skipped = Set(numbers).subtracting(account.delivered + pending).sorted()
+            let skipped = Set(numbers).subtracting(account.deliveries.keys + pending).sorted()
             return skipped.isEmpty ? nil : "the group of \(account.tag) has skipped \(skipped)"
         }
-        cluster.expect(
-            service != .strong || Set(account.delivered).count == account.delivered.count, "an entry is delivered twice"
-        )
     }
 }

@@ -18,12 +18,11 @@ final class BackupWorkload: ClientWorkload {
 
     private struct Write {
         let kind: Kind
-        let node: Int
         let startMilliseconds: Int64
-        var acknowledgedMilliseconds: Int64?
+        var acknowledged: Request?
     }
 
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     private var writes: [Write] = []
     private var kinds: [Kind] = [.token, .user]
     private var copies: [SimStore] = []
@@ -47,7 +46,7 @@ final class BackupWorkload: ClientWorkload {
         kinds += (services + services).map { .number($0, prefix: $0.prefix) }
         keyFlag = cluster.pick(["", "--key-file /backup.key"])
         cluster.ask(cluster[1], "QUOTASET backed-up \(Self.budget) 0")
-        cluster.pass(milliseconds: Int(Guarantees.lossMillisecondsMax))
+        cluster.pass(milliseconds: Int(Guarantees.unsyncedMillisecondsMax))
         cluster[1].machine.disk.setBytes(Self.key, of: "/backup.key")
         cluster.scheduleBackups(
             "--every \(cluster.pick(["9s", "1h"])) --keep \(cluster.pick(["12s", "1h"])) "
@@ -56,24 +55,33 @@ final class BackupWorkload: ClientWorkload {
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
         let client = cluster.client(node.id)
-        return [{ self.write(client, node: node.id) }, { self.operate(at: node) }]
+        let services = [cluster.layout.crdtService, .strong, .converted]
+        let judge = JudgedClient(services, at: node, of: name, on: cluster)
+        return [{ self.write(client, judge) }, { self.operate(at: node) }]
     }
 
-    private func write(_ client: SimulatedClient, node: Int) {
+    private func write(_ client: SimulatedClient, _ judge: JudgedClient) {
         let kind = cluster.pick(kinds)
         if kind == .user, cluster.random(below: 10) > 0 { return }
         let number = writes.count
-        writes.append(Write(kind: kind, node: node, startMilliseconds: cluster.nowMilliseconds))
-        let isAcknowledged: Bool
+        let start = cluster.nowMilliseconds
+        writes.append(Write(kind: kind, startMilliseconds: start))
+        let lines: [String]
         switch kind {
-        case .token: isAcknowledged = client.call("QUOTATAKE 1 backed-up").elements?.first?.integer == 0
-        case .user: isAcknowledged = !client.call("ACL SETUSER user\(number)").isError
+        case .token: lines = ["QUOTATAKE 1 backed-up"]
+        case .user: lines = ["ACL SETUSER user\(number)"]
         case .number(_, let prefix):
             let tag = "\(prefix){saved\(number % 4)}"
-            let lines = ["MULTI", "SADD \(tag)set \(number)", "INCRBY \(tag)sum \(number)", "EXEC"]
-            isAcknowledged = client.run(lines.map(\.words))[3].elements?.allSatisfy { !$0.isError } == true
+            lines = ["MULTI", "SADD \(tag)set \(number)", "INCRBY \(tag)sum \(number)", "EXEC"]
         }
-        if isAcknowledged { writes[number].acknowledgedMilliseconds = cluster.nowMilliseconds }
+        let reply = client.run(lines.map(\.words))[lines.count - 1]
+        guard !([reply] + (reply.elements ?? [])).contains(where: \.isError),
+            kind != .token || reply.elements?.first?.integer == 0
+        else { return }
+        var request = judge.request(lines.map(\.words), since: start)
+        // The keyspaces that live for a moment have voters of their own.
+        if case .number(.strong, let prefix) = kind, prefix != Layout.strongPrefix { request.services = [.converted] }
+        writes[number].acknowledged = request
     }
 
     private func operate(at node: SimulatedNode) {
@@ -112,14 +120,16 @@ final class BackupWorkload: ClientWorkload {
     // MARK: The audit
 
     func audit() {
-        // The wrong clock of a lone node dates its backups for ten minutes.
-        if cluster.clockErrors.isEmpty { cluster.awaitBackup() }
+        if !cluster.hasStartedWithWrongClock { cluster.awaitBackup() }
         auditWriteOffs()
         for node in cluster.nodes {
             cluster.expect(!node.hasLogged("of this node is damaged"), "node \(node.id) has a damaged backup")
         }
-        for store in copies.suffix(1) + [cluster.store.copy()] {
+        let present = cluster.store.copy()
+        for store in copies.suffix(1) + [present] {
             let periods = cluster.restorablePeriods(in: store).filter { $0.upperBound < cluster.unixMilliseconds }
+            cluster.expect(
+                !periods.isEmpty || store !== present || cluster.hasStartedWithWrongClock, "the store offers no time")
             guard let last = periods.last else { continue }
             let drops = dropMilliseconds.values.sorted().map {
                 $0 + cluster.unixMilliseconds - cluster.nowMilliseconds - 100
@@ -143,7 +153,7 @@ final class BackupWorkload: ClientWorkload {
     private func auditWriteOffs() {
         let node = cluster.members[0]
         writtenOffTokens = Int(cluster.ask(node, "QUOTAGET backed-up DETAILS")["written-off"]?.integer ?? 0)
-        guard writtenOffTokens > 0, cluster.clockErrors.isEmpty else { return }
+        guard writtenOffTokens > 0, !cluster.hasStartedWithWrongClock else { return }
         cluster.pass(milliseconds: 5000)
         cluster.awaitBackup()
         let target = cluster.addSpareNode(mounting: cluster.store.copy())
@@ -154,23 +164,22 @@ final class BackupWorkload: ClientWorkload {
     }
 
     private func compare(_ target: SimulatedNode, with report: JSONValue, at time: Int64) {
-        // Clocks that are wrong without a majority against them cannot be noticed.
-        let unnoticed = cluster.clockErrors.filter { $0.startMilliseconds < time + $0.milliseconds + 5000 }.map(
-            \.milliseconds
-        ).max()
-        let slack = Self.slackMilliseconds + (report["uncertainty-ms"]?.int64 ?? 0) + (unnoticed ?? 0)
+        let reported = Self.slackMilliseconds + (report["uncertainty-ms"]?.int64 ?? 0)
+        let slack = reported + cluster.guarantees.unreportedClockErrorMilliseconds(at: time)
         let lacking = (report["lacks"]?.listItems ?? []).map { Int($0["node-id"]?.int64 ?? 0) }
-        func isRequired(_ write: Write) -> Bool {
-            guard let acknowledged = write.acknowledgedMilliseconds, acknowledged < time - slack else { return false }
-            var service = cluster.layout.crdtService
-            if case .number(let own, let prefix) = write.kind {
-                if (dropMilliseconds[prefix] ?? .max) < time + slack { return false }
-                service = own
+        /// The writes that the restore must have, unless `excuse` has a reason.
+        func isDue(_ write: Write) -> Bool {
+            if case .number(_, let prefix) = write.kind, (dropMilliseconds[prefix] ?? .max) < time + slack {
+                return false
             }
-            let mayLack = lacking.contains { service != .local || $0 == write.node }
-            return !cluster.guarantees.allowsLoss(of: service, writtenAt: write.startMilliseconds)
-                && !(mayLack
-                    && (acknowledged > time - 500 || cluster.guarantees.hasFailure(during: acknowledged...time)))
+            return write.acknowledged.map { $0.time.upperBound < time - reported } ?? false
+        }
+        func excuse(forMissing write: Write) -> Excuse? {
+            guard let request = write.acknowledged else { return nil }
+            if request.time.upperBound >= time - slack { return .inexactTime }
+            let isStrong = if case .number(.strong, _) = write.kind { true } else { false }
+            return (isStrong ? nil : cluster.guarantees.excuse(forLossOf: request))
+                ?? cluster.guarantees.excuse(forRestoreWithout: request, at: time, lacking: lacking)
         }
         let name = "the restore of \(time) ms"
         var present = Set(cluster.ask(target, "ACL USERS").leaves.compactMap { Int($0.dropFirst("user".count)) })
@@ -183,15 +192,18 @@ final class BackupWorkload: ClientWorkload {
             present.formUnion(numbers)
         }
         for (number, write) in writes.enumerated() where write.kind != .token {
-            cluster.expect(present.contains(number) || !isRequired(write), "\(name) lacks \(number): \(write)")
-            cluster.expect(
-                !present.contains(number) || write.startMilliseconds < time + slack,
-                "\(name) has the later \(number): \(write)")
+            if !present.contains(number), isDue(write) {
+                cluster.require(excuse(forMissing: write), for: "\(name) lacks \(number): \(write)")
+            } else if present.contains(number), write.startMilliseconds >= time + reported {
+                cluster.require(
+                    write.startMilliseconds < time + slack ? .inexactTime : nil,
+                    for: "\(name) has the later \(number): \(write)")
+            }
         }
         let tokens = writes.filter { $0.kind == .token }
         let taken = Self.budget - (Int(cluster.ask(target, "QUOTAGET backed-up").leaves.last ?? "") ?? 0)
         let requested = tokens.count { $0.startMilliseconds < time + slack }
-        let possible = tokens.count(where: isRequired)...(requested + writtenOffTokens)
+        let possible = tokens.count { isDue($0) && excuse(forMissing: $0) == nil }...(requested + writtenOffTokens)
         cluster.expect(possible ~= taken, "\(name) has given out \(taken) tokens, not \(possible)")
     }
 }

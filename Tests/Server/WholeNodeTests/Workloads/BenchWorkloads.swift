@@ -9,11 +9,9 @@ import A2RESPClient
 
 /// Writes of every type by a restricted user, of which none may be lost, doubled or torn.
 final class LedgerWorkload: ClientWorkload {
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     private let board: ChaosBoard
-    /// The ledger at recent times, the oldest first.
-    private var past: [(milliseconds: Int64, entries: [LedgerKey: [Int: ExpectedEffect]])] = []
-    private var forgivenLosses = 0
+    private var writes: [(key: LedgerKey, element: Int, request: Request)] = []
 
     private static let password = "password"
 
@@ -23,12 +21,6 @@ final class LedgerWorkload: ClientWorkload {
         cluster.ask(cluster[1], "ACL SETUSER \(ChaosSlot.user) on >\(Self.password) ~\(LedgerKey.prefix)* +@all")
         for node in cluster.members { cluster.ask(node, "AUTH \(ChaosSlot.user) \(Self.password)") }
         cluster.pass(milliseconds: cluster.layout.fsync == "always" ? 0 : 1500)
-        cluster.concurrently { [self] in
-            while true {
-                forgiveLosses()
-                cluster.pass(milliseconds: 100)
-            }
-        }
     }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
@@ -36,41 +28,44 @@ final class LedgerWorkload: ClientWorkload {
         endpoint.password = Self.password
         let slot = ChaosSlot(index: node.id, region: node.region, peerPort: 0, administrator: endpoint)
         let client = ChaosClient(.ordinary, slot: slot, region: [], board, seed: cluster.newSeed())
+        let judge = judgedClient(cluster.layout.crdtService, at: node)
         return [
             { [self] in
+                let start = cluster.nowMilliseconds
                 client.makeRandomCall()
                 if let violation = board.ledger.withLock({ $0.violations.keys.first }) { cluster.fail(violation) }
+                guard let call = client.lastCall else { return }
+                // The client itself reports those errors that no fault causes, except where it expects them.
+                let isExpected = ["WRONGTYPE", "ERR", "NOPERM"].contains(call.problem?.words[0])
+                let problem = call.problem.map { JudgedClient.isOfFault($0) ? $0 : "no connection: \($0)" }
+                judge.judge(call.commands, since: start, error: isExpected ? nil : problem)
+                if let (key, element) = call.changed { writes.append((key, element, judge.lastRequest)) }
             }
         ]
     }
 
-    /// Shortly after a loss, when its last replies have arrived, the writes just before it become uncertain.
-    private func forgiveLosses() {
-        var entries = board.ledger.withLock { $0.entries }
-        past = past.suffix(50) + [(cluster.nowMilliseconds, entries)]
-        guard let loss = cluster.guarantees.lossMilliseconds.dropFirst(forgivenLosses).first,
-            cluster.nowMilliseconds > loss + 400
-        else { return }
-        forgivenLosses += 1
-        let safe = past.last { $0.milliseconds < loss - Guarantees.lossMillisecondsMax }?.entries ?? [:]
-        for (key, effects) in entries {
-            for (element, effect) in effects where effect != .refused && effect != safe[key]?[element] {
-                entries[key]?[element] = .unknown
-            }
+    func audit() {
+        var ledger = board.ledger.withLock { $0 }
+        cluster.expect(ledger.entries.values.contains { $0.values.contains(.present) }, "no write was acknowledged")
+        guard let discrepancy = firstDiscrepancy(in: ledger) else { return }
+        var excuse: Excuse?
+        for (key, element, request) in writes where ledger.entries[key]?[element] != .refused {
+            guard let found = cluster.guarantees.excuse(forLossOf: request) else { continue }
+            excuse = found
+            ledger.entries[key]?[element] = .unknown
         }
-        board.ledger.withLock { [entries] in $0.entries = entries }
+        if let unexcused = firstDiscrepancy(in: ledger) { return cluster.fail(unexcused) }
+        cluster.require(excuse, for: discrepancy)
     }
 
-    func audit() {
-        let ledger = board.ledger.withLock { $0 }
-        cluster.expect(ledger.entries.values.contains { $0.values.contains(.present) }, "no write was acknowledged")
-        if let first = try? cluster.audit(of: ledger).accountForWrites().values.joined().min() { cluster.fail(first) }
+    private func firstDiscrepancy(in ledger: ChaosLedger) -> String? {
+        do { return try cluster.audit(of: ledger).accountForWrites().values.joined().min() } catch { return "\(error)" }
     }
 }
 
 /// Registers, counters, locks, queues and transfers in the strong keyspace.
 final class LinearizableWorkload: ClientWorkload {
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     private var setup = CheckedClient.Setup(prefix: Layout.strongPrefix, hasVersions: true, recorder: HistoryRecorder())
 
     init(on cluster: SimulatedCluster) {
@@ -82,7 +77,19 @@ final class LinearizableWorkload: ClientWorkload {
         CheckedClient(number: node.id, target: LoadTarget(node.endpoint), setup, seed: cluster.newSeed())
     }
 
-    func clients(at node: SimulatedNode) -> [() -> Void] { [client(at: node).makeRandomCall] }
+    func clients(at node: SimulatedNode) -> [() -> Void] {
+        let client = client(at: node)
+        let judge = judgedClient(.strong, at: node)
+        return [
+            { [self] in
+                let start = cluster.nowMilliseconds
+                client.makeRandomCall()
+                let error = client.lastProblem.flatMap { JudgedClient.isOfFault($0) ? $0 : nil }
+                // The longest call is a transaction of five commands.
+                judge.judge(Array(repeating: ["A2.GET", Layout.strongPrefix], count: 5), since: start, error: error)
+            }
+        ]
+    }
 
     func audit() {
         let reader = client(at: cluster.members[0])
@@ -105,5 +112,9 @@ extension SimulatedCluster {
     }
 
     /// Waits until every partition has its copies, and these are equal.
-    func awaitAgreement() { wait { try? audit(of: ChaosLedger()).disagreement() } }
+    func awaitAgreement() {
+        awaitInQuietEnd(milliseconds: 60_000) {
+            do { return try audit(of: ChaosLedger()).disagreement() } catch { return "\(error)" }
+        }
+    }
 }

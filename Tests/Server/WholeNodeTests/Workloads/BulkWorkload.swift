@@ -5,7 +5,7 @@ import A2RESP
 import A2RESPClient
 
 final class BulkWorkload: ClientWorkload {
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     private let keyCount: Int
     private var hitCount = 0
 
@@ -25,12 +25,14 @@ final class BulkWorkload: ClientWorkload {
     }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
-        let client = JudgedClient(cluster.layout.crdtService, at: node, on: cluster)
+        let client = judgedClient(cluster.layout.crdtService, at: node)
         return [
             { [self] in
                 let number = cluster.random(below: keyCount)
                 let commands = [write(cluster.random(below: keyCount)), ["GET", "bulk:\(number)"]]
-                guard let value = client.run(commands).replies?[1].bytes else { return }
+                guard let replies = client.run(commands).replies else { return }
+                cluster.expect(!replies.contains(where: \.isError), "the cache answers \(replies.map(\.errorText))")
+                guard let value = replies[1].bytes else { return }
                 hitCount += 1
                 let word = String(decoding: value.prefix(10), as: UTF8.self)
                 let isWhole = value == Array(String(repeating: word, count: Self.repetitions).utf8)

@@ -5,9 +5,9 @@ import A2RESPClient
 import A2Simulator
 
 final class ConversionWorkload: ClientWorkload {
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     /// By node.
-    private var acknowledged: [Int: [(number: Int, milliseconds: Int64)]] = [:]
+    private var acknowledged: [Int: [(number: Int, request: Request)]] = [:]
     private var nextNumber = 0
     private var isConverting = false
 
@@ -17,34 +17,47 @@ final class ConversionWorkload: ClientWorkload {
     }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
-        let writer = cluster.client(node.id)
+        let writer = judgedClient(.converted, at: node)
         let administrator = cluster.client(node.id)
-        return [{ self.write(writer, node: node.id) }, { self.convert(administrator) }]
+        return [{ self.write(writer, node: node.id) }, { self.convertSometimes(administrator) }]
     }
 
-    private func write(_ client: SimulatedClient, node: Int) {
+    private func write(_ client: JudgedClient, node: Int) {
         nextNumber += 1
         let number = nextNumber
-        let start = cluster.nowMilliseconds
         let lines = [
             "MULTI", "RPUSH v:{\(node)}list \(number)", "SADD v:{\(node)}set \(number)", "INCR v:{\(node)}count",
             "EXEC",
         ]
-        let reply = client.run(lines.map(\.words))[4]
-        if reply.elements?.count == 3 { acknowledged[node, default: []].append((number, start)) }
-        cluster.expect(
-            !reply.isError || cluster.layout.evictionPolicy != nil || !cluster.guarantees.disturbances.isEmpty,
-            "a conversion causes \(reply.leaves)")
+        guard let reply = client.run(lines.map(\.words)).replies?.last else { return }
+        cluster.expect(reply.elements?.count { !$0.isError } == 3, "a conversion causes \(reply.leaves)")
+        acknowledged[node, default: []].append((number, client.lastRequest))
     }
 
-    private func convert(_ client: SimulatedClient) {
+    private func convertSometimes(_ client: SimulatedClient) {
         guard !isConverting, cluster.random(below: 8) == 0 else { return }
         isConverting = true
+        _ = convert(client)
+        isConverting = false
+    }
+
+    /// Returns the error.
+    private func convert(_ client: SimulatedClient) -> String? {
         let line =
             client.call("A2.KEYSPACE OF v:").isNull ? "A2.KEYSPACE ADOPT v PREFIX v: FORCE" : "A2.KEYSPACE RELEASE v"
-        let reply = client.call(line)
+        let reply = cluster.switching(.converted) { client.call(line) }
         cluster.note("\(line): \(reply.leaves)")
-        isConverting = false
+        return reply.errorText.map { "\(line) gives \($0)" }
+    }
+
+    /// Both directions succeed once. A full cache has no room for the second copy of the keys.
+    func finish() {
+        for _ in 0..<2 {
+            cluster.awaitInQuietEnd {
+                let error = convert(cluster.client(cluster.pick(cluster.members).id))
+                return cluster.layout.evictionPolicy != nil && error?.contains("no room") == true ? nil : error
+            }
+        }
     }
 
     func audit() {
@@ -55,10 +68,8 @@ final class ConversionWorkload: ClientWorkload {
             cluster.expect(
                 replies[0].leaves.sorted() == present.sorted() && (replies[2].integer ?? 0) == Int64(present.count),
                 "the keys of node \(node) disagree after conversions: \(replies.map(\.leaves))")
-            for (number, time) in writes where !present.contains("\(number)") {
-                cluster.expect(
-                    cluster.guarantees.allowsLoss(of: .converted, writtenAt: time),
-                    "number \(number) of node \(node) is lost in a conversion")
+            for (number, write) in writes where !present.contains("\(number)") {
+                requireExcuse(forLossOf: write, "number \(number) of node \(node) is lost in a conversion")
             }
         }
     }

@@ -3,14 +3,14 @@ import A2RESP
 import A2RESPClient
 
 final class LeaseWorkload: ClientWorkload {
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     private let key = Layout.strongPrefix + "lease"
     private let endMilliseconds: Int64
 
     /// Shorter than `Fault.clockBehind`, and longer than any run.
     private static let lengthMilliseconds: Int64 = 3_000_000
-    /// The keyspace's time does not follow a `Fault.clockStep` at once.
-    private static let errorMillisecondsMax: Int64 = 30_000
+    /// The clocks of the other voters are known only up to the delay of their messages.
+    private static let errorMillisecondsMax: Int64 = 500
 
     init(on cluster: SimulatedCluster) {
         self.cluster = cluster
@@ -19,7 +19,7 @@ final class LeaseWorkload: ClientWorkload {
     }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
-        let client = JudgedClient(.strong, at: node, on: cluster)
+        let client = judgedClient(.strong, at: node)
         return [{ [self] in check { client.call("PTTL \(key)") } }]
     }
 

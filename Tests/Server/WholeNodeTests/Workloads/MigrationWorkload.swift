@@ -5,15 +5,18 @@ import A2RESPClient
 import A2Simulator
 
 final class MigrationWorkload: ClientWorkload {
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     private let redis: SimulatedRedis
-    private var keyCount = 0
-    private var replyCount = 0
+    private var counters: [(acknowledged: [Request], uncertainCount: Int)] = []
+
+    private var start: String { "A2.MIGRATION START \(redis.machine.host) 6379 DATABASES 0:5" }
 
     init(on cluster: SimulatedCluster) {
         self.cluster = cluster
         redis = SimulatedRedis(cluster.network)
-        cluster.ask(cluster[1], "A2.MIGRATION START \(redis.machine.host) 6379 DATABASES 0:5")
+        cluster.hasMigration = true
+        cluster.readPlacement()
+        cluster.ask(cluster[1], start)
         // As the tool does, before it lets clients come.
         for node in cluster.members {
             cluster.wait { cluster.ask(node, "A2.MIGRATION STATUS")["phase"]?.text == nil ? "no move begins" : nil }
@@ -22,43 +25,84 @@ final class MigrationWorkload: ClientWorkload {
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
         let administrator = cluster.client(node.id)
-        return [counter(at: node)] + (node.id == 1 ? [{ self.turn(administrator) }] : [])
+        func turn() {
+            cluster.pass(milliseconds: cluster.random(below: 3000))
+            _ = self.turn(administrator)
+        }
+        return [counter(at: node)] + (node.id == 1 ? [turn] : [])
     }
 
-    private func turn(_ client: SimulatedClient) {
-        cluster.pass(milliseconds: cluster.random(below: 3000))
-        let isSwitched = client.call("A2.MIGRATION STATUS")["phase"]?.text == nil
-        let line = isSwitched ? "A2.MIGRATION BACK \(redis.machine.host) 6379 DATABASES 0:5" : "A2.MIGRATION SWITCH"
-        let reply = client.call(line)
+    private func status(_ client: SimulatedClient) -> (isSwitched: Bool, isBusy: Bool) {
+        let status = client.call("A2.MIGRATION STATUS")
+        let phase = status["phase"]?.text
+        return (
+            phase == nil && !status.isError, phase.map { $0 != "forwarding" || status["busy"]?.integer == 1 } ?? false
+        )
+    }
+
+    /// Switches in the direction that is due, and returns why that has failed.
+    private func turn(_ client: SimulatedClient) -> String? {
+        let wasSwitched = status(client).isSwitched
+        let line = wasSwitched ? "A2.MIGRATION BACK \(redis.machine.host) 6379 DATABASES 0:5" : "A2.MIGRATION SWITCH"
+        let reply = cluster.switching(.migrated) {
+            let reply = client.call(line)
+            let end = cluster.nowMilliseconds + 20_000
+            while !reply.isError, status(client).isBusy, cluster.nowMilliseconds < end {
+                cluster.pass(milliseconds: 100)
+            }
+            return reply
+        }
         cluster.note("\(line): \(reply.leaves)")
+        let outcome = status(client)
+        return outcome.isSwitched != wasSwitched && !outcome.isBusy
+            ? nil : "\(line) gives \(reply.leaves), and then \(client.call("A2.MIGRATION STATUS").leaves)"
     }
 
     private func counter(at node: SimulatedNode) -> () -> Void {
-        let client = cluster.client(node.id)
-        client.setup = [["SELECT", "5"]]
-        var key: (name: String, sinceMilliseconds: Int64, next: Int64)?
+        let client = judgedClient(.migrated, at: node)
+        client.connection.setup = [["SELECT", "5"]]
+        var current: (number: Int, sinceMilliseconds: Int64)?
         return { [self] in
-            keyCount += 1
-            let (name, since, next) = key ?? ("moved:\(keyCount)", cluster.nowMilliseconds, 1)
-            let reply = client.call("INCR " + name)
-            guard let value = reply.integer else {
-                // An uncertain write may still run after the next one.
-                key = reply.errorText?.hasPrefix("UNCERTAIN") == true ? nil : (name, since, next)
-                return
+            if current == nil { counters.append(([], 0)) }
+            let (number, since) = current ?? (counters.count - 1, cluster.nowMilliseconds)
+            current = cluster.nowMilliseconds < since + 10_000 ? (number, since) : nil
+            let commands = [["INCR", "moved:\(number)"]]
+            switch client.run(commands) {
+            case .refused: break
+            case .uncertain:
+                counters[number].uncertainCount += 1
+                // The write may still run after the next one.
+                current = nil
+            case .replied(let replies):
+                counters[number].acknowledged.append(client.lastRequest)
+                let expected = Int64(counters[number].acknowledged.count)
+                guard replies[0].integer != expected else { return }
+                let text = "moved:\(number) on node \(node.id) is \(replies[0].leaves), not \(expected)"
+                client.requireExcuse(forStaleAnswerTo: client.request(commands, since: since), text)
+                cluster.expect(
+                    (1..<expected).contains(replies[0].integer ?? 0), "no earlier state explains it: \(text)")
             }
-            replyCount += 1
-            key = cluster.nowMilliseconds < since + 10_000 ? (name, since, value + 1) : nil
-            let time = since...cluster.nowMilliseconds
-            cluster.expect(
-                value == next
-                    || value < next
-                        && cluster.guarantees.allowsStaleAnswer(of: cluster.layout.crdtService, during: time),
-                "\(name) on node \(node.id) is \(value), not \(next)")
         }
     }
 
+    /// The way back succeeds if it is due, and then the switch. A full cache has no room for the source's data.
+    func finish() {
+        let node = cluster.members[0]
+        let client = cluster.client(node.id)
+        guard cluster.layout.evictionPolicy == nil else { return }
+        // As `a2 migrate --force` does when the node that ran the move is gone.
+        if node.id != 1, !status(client).isSwitched { cluster.ask(node, start + " FORCE") }
+        repeat { cluster.awaitInQuietEnd { turn(client) } } while !status(client).isSwitched
+    }
+
     func audit() {
-        cluster.expect(replyCount > 0, "no increment has passed the move")
+        let reads = [["SELECT", "5"]] + counters.indices.map { ["GET", "moved:\($0)"] }
+        for ((number, counter), reply) in zip(counters.enumerated(), cluster.ask(cluster.members[0], reads).dropFirst())
+        {
+            judge(
+                count: Int(reply.integer ?? 0), of: "moved:\(number)", acknowledged: counter.acknowledged,
+                uncertainCount: counter.uncertainCount)
+        }
         redis.kill()
     }
 }

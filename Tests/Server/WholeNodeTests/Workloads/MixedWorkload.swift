@@ -13,9 +13,28 @@ final class MixedWorkload: ClientWorkload {
         var counts: [String: Int] = [:]
     }
 
-    private typealias Step = (commands: [[String]], lastReply: [String])
+    private struct Step {
+        let commands: [[String]]
+        let lastReply: [String]
+        /// Whether a home that lacks some of the client's writes could give this reply.
+        let isEarlier: ([String]) -> Bool
 
-    private let cluster: SimulatedCluster
+        init(_ commands: [[String]], _ lastReply: [String], isEarlier: @escaping ([String]) -> Bool) {
+            self.commands = commands
+            self.lastReply = lastReply
+            self.isEarlier = isEarlier
+        }
+
+        /// The reply consists of counts, which lost writes can only lower.
+        init(_ commands: [[String]], counts: [Int], least: Int = 0) {
+            self.init(commands, counts.map { "\($0)" }) { reply in
+                reply.count == counts.count
+                    && zip(reply, counts).allSatisfy { Int($0).map((least...$1).contains) == true }
+            }
+        }
+    }
+
+    let cluster: SimulatedCluster
     private let services: [Service]
     private var ownerCount = 0
     private var replyCount = 0
@@ -32,15 +51,15 @@ final class MixedWorkload: ClientWorkload {
         cluster.ask(
             cluster[1], "FT.CREATE mixed PREFIX \(prefixes.count) \(prefixes.joined(separator: " ")) SCHEMA owner TAG")
         // No fault may lose the definition.
-        cluster.pass(milliseconds: Int(Guarantees.lossMillisecondsMax))
+        cluster.pass(milliseconds: Int(Guarantees.unsyncedMillisecondsMax))
     }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
-        let client = JudgedClient(services, at: node, on: cluster)
+        let client = judgedClient(services, at: node)
         var keys = newKeys()
         return [
             { [self] in
-                let isKnown = call(client, &keys, node: node.id)
+                let isKnown = call(client, &keys)
                 if !isKnown || cluster.nowMilliseconds > keys.sinceMilliseconds + Self.keysMillisecondsMax {
                     keys = newKeys()
                 }
@@ -59,25 +78,29 @@ final class MixedWorkload: ClientWorkload {
         let key = "\(cluster.pick(services).prefix)mixed:{\(keys.owner).\(cluster.random(below: 3))}"
         guard let count = keys.counts[key] else {
             keys.counts[key] = 0
-            return ([["HSET", key, "owner", "\(keys.owner)", "n", "0"]], ["2"])
+            return Step([["HSET", key, "owner", "\(keys.owner)", "n", "0"]], counts: [2], least: 2)
         }
         let increment = ["HINCRBY", key, "n", "1"]
-        let next = ["\(count + 1)"]
-        let writes: [Step] = [
-            ([increment], next), ([["MULTI"], increment, ["HLEN", key], ["EXEC"]], next + ["2"]),
-            ([["EVAL", "return redis.call('HINCRBY', KEYS[1], 'n', 1)", "1", key]], next),
+        let writes = [
+            Step([increment], counts: [count + 1], least: 1),
+            Step([["MULTI"], increment, ["HLEN", key], ["EXEC"]], counts: [count + 1, 2], least: 1),
+            Step([["EVAL", "return redis.call('HINCRBY', KEYS[1], 'n', 1)", "1", key]], counts: [count + 1], least: 1),
         ]
         let known = keys.counts.keys.sorted()
-        let others: [Step] = [
-            ([["EXISTS"] + known], ["\(known.count)"]),
-            (
-                known.map { ["SET", $0 + "t", "\(count)"] } + [["MGET"] + known.map { $0 + "t" }],
-                known.map { _ in "\(count)" }
-            ),
-            (known.map { ["SET", $0 + "t", "x"] } + [["UNLINK"] + known.map { $0 + "t" }], ["\(known.count)"]),
-            ([["HGET", key, "n"]], ["\(count)"]),
-            ([["JSON.SET", key + "d", "$", "[\(count)]"], ["JSON.GET", key + "d"]], ["[\(count)]"]),
-            (["FT.SEARCH mixed @owner:{\(keys.owner)} LIMIT 0 0".words], ["\(keys.counts.count)"]),
+        let twins = known.map { $0 + "t" }
+        let greatest = keys.counts.values.max() ?? 0
+        func isCount(_ text: String, upTo limit: Int) -> Bool { Int(text).map { $0 <= limit } ?? text.isEmpty }
+        let others = [
+            Step([["EXISTS"] + known], counts: [known.count]),
+            Step(twins.map { ["SET", $0, "\(count)"] } + [["MGET"] + twins], twins.map { _ in "\(count)" }) {
+                $0.allSatisfy { $0 == "x" || isCount($0, upTo: greatest) }
+            },
+            Step(twins.map { ["SET", $0, "x"] } + [["UNLINK"] + twins], counts: [known.count]),
+            Step([["HGET", key, "n"]], ["\(count)"]) { $0.allSatisfy { isCount($0, upTo: count) } },
+            Step([["JSON.SET", key + "d", "$", "[\(count)]"], ["JSON.GET", key + "d"]], ["[\(count)]"]) {
+                $0.allSatisfy { isCount(String($0.dropFirst().dropLast()), upTo: count) }
+            },
+            Step(["FT.SEARCH mixed @owner:{\(keys.owner)} LIMIT 0 0".words], counts: [keys.counts.count]),
         ]
         guard cluster.random(below: 2) == 0 else { return cluster.pick(others) }
         keys.counts[key] = count + 1
@@ -85,18 +108,18 @@ final class MixedWorkload: ClientWorkload {
     }
 
     /// Returns whether the client still knows its keys.
-    private func call(_ client: JudgedClient, _ keys: inout Keys, node: Int) -> Bool {
+    private func call(_ client: JudgedClient, _ keys: inout Keys) -> Bool {
         let steps = (0...cluster.random(below: 6)).map { _ in step(&keys) }
         guard var replies = client.run(steps.flatMap(\.commands)).replies?[...] else { return false }
         for step in steps {
             let reply = replies[replies.startIndex + step.commands.count - 1]
             replies = replies.dropFirst(step.commands.count)
             if reply.leaves == step.lastReply { continue }
-            let time = keys.sinceMilliseconds...cluster.nowMilliseconds
-            cluster.expect(
-                !reply.isError && services.contains { cluster.guarantees.allowsStaleAnswer(of: $0, during: time) },
-                "node \(node) answers \(step.commands) with \(reply.leaves), not \(step.lastReply), in \(steps.map(\.commands))"
-            )
+            let text =
+                "node \(client.node.id) answers \(step.commands) with \(reply.leaves), not \(step.lastReply), in "
+                + "\(steps.map(\.commands))"
+            client.requireExcuse(forStaleAnswerTo: client.request(step.commands, since: keys.sinceMilliseconds), text)
+            cluster.expect(!reply.isError && step.isEarlier(reply.leaves), "no earlier state explains it: \(text)")
             return false
         }
         replyCount += 1

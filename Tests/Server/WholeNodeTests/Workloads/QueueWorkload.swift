@@ -7,14 +7,13 @@ import A2Simulator
 
 final class QueueWorkload: ClientWorkload {
     private let service: Service
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     private let waiting: String
     private let taken: String
+    private var jobCount = 0
+    private var pushes: [(job: Int, request: Request)] = []
     /// By job.
-    private var pushMilliseconds: [Int64] = []
-    private var acknowledged: [Int] = []
-    /// By region, because each region has its own home of a spread key.
-    private var delivered: [Int: Set<Int>] = [:]
+    private var deliveries: [Int: [Request]] = [:]
 
     init(_ service: Service, on cluster: SimulatedCluster) {
         self.service = service
@@ -24,39 +23,39 @@ final class QueueWorkload: ClientWorkload {
     }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
-        let producer = JudgedClient(service, at: node, on: cluster)
-        let worker = JudgedClient(service, at: node, on: cluster)
-        return [{ self.push(producer) }, { self.take(worker, region: self.service == .strong ? 0 : node.region) }]
+        let producer = judgedClient(service, at: node)
+        let worker = judgedClient(service, at: node)
+        return [{ self.push(producer) }, { self.take(worker) }]
     }
 
     private func push(_ producer: JudgedClient) {
         guard cluster.random(below: 3) == 0 else { return }
-        let job = pushMilliseconds.count
-        pushMilliseconds.append(cluster.nowMilliseconds)
-        if producer.call("LPUSH \(waiting) \(job)") != nil { acknowledged.append(job) }
+        jobCount += 1
+        let job = jobCount
+        guard let reply = producer.call("LPUSH \(waiting) \(job)") else { return }
+        cluster.expect(!reply.isError, "a push gives \(reply.leaves)")
+        pushes.append((job, producer.lastRequest))
     }
 
-    private func take(_ worker: JudgedClient, region: Int) {
-        let reply = worker.call("BLMOVE \(waiting) \(taken) RIGHT LEFT \(cluster.pick(["0.05", "2"]))")
-        guard let job = reply?.integer.map({ Int($0) }), !delivered[region, default: []].insert(job).inserted else {
-            return
+    private func take(_ worker: JudgedClient) {
+        let milliseconds: Int64 = cluster.pick([50, 2000])
+        let command = "BLMOVE \(waiting) \(taken) RIGHT LEFT \(Double(milliseconds) / 1000)".words
+        guard let reply = worker.run([command], blockMilliseconds: milliseconds).replies?.first else { return }
+        cluster.expect(!reply.isError, "a worker gets \(reply.leaves)")
+        guard let job = reply.integer.map({ Int($0) }) else { return }
+        for first in deliveries[job] ?? [] {
+            cluster.require(
+                cluster.guarantees.excuse(forRepetitionOf: first, by: worker.lastRequest),
+                for: "job \(job) is taken on node \(worker.node.id), and was on node \(first.node) at \(first.time)")
         }
-        // Without a home, workers that do not block all the time may take a job at the same moment.
-        let time = pushMilliseconds[job]...cluster.nowMilliseconds
-        cluster.expect(
-            service == .local || service == .converted
-                || cluster.guarantees.allowsStaleAnswer(of: service, during: time),
-            "job \(job) is taken twice")
+        deliveries[job, default: []].append(worker.lastRequest)
     }
 
     func audit() {
         let jobs = [waiting, taken].flatMap { cluster.ask(cluster.members[0], "LRANGE \($0) 0 -1").leaves }
         let present = Set(jobs.compactMap { Int($0) })
-        cluster.expect(!delivered.isEmpty, "no worker got a job")
+        cluster.expect(!deliveries.isEmpty, "no worker got a job")
         cluster.expect(service != .strong || present.count == jobs.count, "a job is queued twice")
-        for job in acknowledged where !present.contains(job) {
-            cluster.expect(
-                cluster.guarantees.allowsLoss(of: service, writtenAt: pushMilliseconds[job]), "job \(job) is lost")
-        }
+        for (job, push) in pushes where !present.contains(job) { requireExcuse(forLossOf: push, "job \(job) is lost") }
     }
 }

@@ -3,7 +3,7 @@ import A2RESP
 import A2RESPClient
 
 final class QuorumWorkload: ClientWorkload {
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     private var lastElement = 0
     /// By region.
     private var acknowledged: [Int: [Int]] = [:]
@@ -12,7 +12,7 @@ final class QuorumWorkload: ClientWorkload {
     init(on cluster: SimulatedCluster) { self.cluster = cluster }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
-        let client = JudgedClient(.quorum, at: node, on: cluster)
+        let client = judgedClient(.quorum, at: node)
         return [
             { [self] in
                 lastElement += 1

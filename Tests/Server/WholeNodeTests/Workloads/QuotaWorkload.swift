@@ -5,7 +5,7 @@ import A2RESPClient
 final class QuotaWorkload: ClientWorkload {
     /// By key.
     private(set) var admissions: [[ClosedRange<Int64>]]
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
 
     /// A window that is not booked, one that a drop waits for, one that it does not wait for, and a budget.
     private static let windowSeconds: [Int64] = [2, 12, 3600, 0, 2, 12, 3600, 0]
@@ -17,22 +17,45 @@ final class QuotaWorkload: ClientWorkload {
         for (key, seconds) in Self.windowSeconds.enumerated() {
             cluster.ask(cluster[1], "QUOTASET quota\(key) \(Self.limit(key)) \(seconds)")
         }
+        // No fault may lose the definitions.
+        cluster.pass(milliseconds: Int(Guarantees.unsyncedMillisecondsMax))
     }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
-        let client = cluster.client(node.id)
+        let client = judgedClient(cluster.layout.crdtService, at: node)
         return [{ self.take(from: self.cluster.random(below: self.admissions.count), client) }]
     }
 
-    private func take(from key: Int, _ client: SimulatedClient) {
+    private func take(from key: Int, _ client: JudgedClient) {
         let start = cluster.nowMilliseconds
-        guard client.call("QUOTATAKE 1 quota\(key)").elements?.first?.integer == 0 else { return }
+        guard client.call("QUOTATAKE 1 quota\(key)")?.elements?.first?.integer == 0 else { return }
         admissions[key].append(start...cluster.nowMilliseconds)
         let since = Self.windowSeconds[key] == 0 ? 0 : cluster.nowMilliseconds - 1000 * Self.windowSeconds[key]
         let count = admissions[key].count { $0.lowerBound > since }
-        let isExcused =
-            Self.windowSeconds[key] > 0 && cluster.guarantees.misdatedCrashMilliseconds.contains { $0 > since }
-        cluster.expect(count <= Self.limit(key) || isExcused, "quota\(key) admits \(count) tokens")
+        guard count > Self.limit(key) else { return }
+        let excuse = cluster.guarantees.excuse(forExceededRateDuring: since...cluster.nowMilliseconds)
+        cluster.require(Self.windowSeconds[key] > 0 ? excuse : nil, for: "quota\(key) admits \(count) tokens")
+    }
+
+    /// Each member is admitted by the rates with short windows, once these have passed.
+    func finish() {
+        let start = cluster.nowMilliseconds
+        for node in cluster.members {
+            let client = JudgedClient([cluster.layout.crdtService], at: node, of: name, on: cluster)
+            for key in admissions.indices where (1...12).contains(Self.windowSeconds[key]) {
+                let count = admissions[key].count
+                let end =
+                    max(start + Guarantees.recoveryMilliseconds, cluster.nowMilliseconds)
+                    + 1000 * Self.windowSeconds[key]
+                repeat {
+                    take(from: key, client)
+                    cluster.pass(milliseconds: admissions[key].count == count ? 500 : 0)
+                } while admissions[key].count == count && cluster.nowMilliseconds < end
+                guard admissions[key].count == count else { continue }
+                return cluster.require(
+                    cluster.guarantees.excuseForDeniedRate, for: "quota\(key) admits nothing on node \(node.id)")
+            }
+        }
     }
 
     func audit() { cluster.expect(!admissions.joined().isEmpty, "no quota has admitted anything") }

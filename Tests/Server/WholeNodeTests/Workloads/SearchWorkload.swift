@@ -2,16 +2,19 @@
 import A2Base
 import A2RESP
 import A2RESPClient
+import A2Simulator
 
 final class SearchWorkload: ClientWorkload {
     private struct Documents {
         let owner: Int
         let sinceMilliseconds: Int64
         var numbers: [String: Int] = [:]
+        /// By key, the numbers that any part of its writes can have left.
+        var earlier: [String: Set<Int>] = [:]
     }
 
     private let service: Service
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     private let isJSON: Bool
     private var ownerCount = 0
     private var answerCount = 0
@@ -29,11 +32,11 @@ final class SearchWorkload: ClientWorkload {
         let schema = "SCHEMA \(path)owner AS owner TAG \(path)n AS n NUMERIC"
         cluster.ask(cluster.members[0], "FT.CREATE i ON \(isJSON ? "JSON" : "HASH") PREFIX 1 \(prefix) \(schema)")
         // No fault may lose the definition.
-        cluster.pass(milliseconds: Int(Guarantees.lossMillisecondsMax))
+        cluster.pass(milliseconds: Int(Guarantees.unsyncedMillisecondsMax))
     }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
-        let client = JudgedClient(service, at: node, on: cluster)
+        let client = judgedClient(service, at: node)
         var documents = newDocuments()
         return [
             { [self] in
@@ -81,10 +84,19 @@ final class SearchWorkload: ClientWorkload {
                 ? #"JSON.SET \#(key) $ {"owner":"\#(documents.owner)","n":\#(new)}"#
                 : "HSET \(key) owner \(documents.owner) n \(new)"
         }
+        let earlier = documents.earlier[key] ?? []
+        documents.earlier[key] = earlier.union(
+            line.contains("INCR") ? earlier.map { $0 + 1 } : number.map { [$0] } ?? [])
         switch client.run([line.words]) {
         case .refused: break
         case .uncertain: return false
-        case .replied: documents.numbers[key] = number
+        case .replied(let replies) where replies[0].errorText?.contains("exist") == true:
+            client.requireExcuse(
+                forStaleAnswerTo: client.request([line.words], since: documents.sinceMilliseconds), "\(key) is missing")
+            return false
+        case .replied(let replies):
+            cluster.expect(!replies[0].isError, "\(line) gives \(replies[0].leaves)")
+            documents.numbers[key] = number
         }
         return true
     }
@@ -96,10 +108,19 @@ final class SearchWorkload: ClientWorkload {
             answerCount += 1
             return true
         }
-        let time = documents.sinceMilliseconds...cluster.nowMilliseconds
-        cluster.expect(
-            cluster.guarantees.allowsStaleAnswer(of: service, during: time),
-            "stale answer: a query finds \(rows(reply)), not \(expected)")
+        let found = rows(reply)
+        let text = "a query finds \(found), not \(expected)"
+        var numbers: [String: Int] = [:]
+        for row in stride(from: 0, to: found.count - 2, by: 3) { numbers[found[row]] = Int(found[row + 2]) }
+        cluster.expect(3 * numbers.count == found.count, text)
+        for key in Set(numbers.keys).union(documents.numbers.keys).sorted() where numbers[key] != documents.numbers[key]
+        {
+            client.requireExcuse(
+                forStaleAnswerTo: client.request([["GET", key]], since: documents.sinceMilliseconds), text)
+            cluster.expect(
+                numbers[key].map(documents.earlier[key, default: []].contains) ?? true,
+                "no earlier state explains it: \(text)")
+        }
         return false
     }
 }

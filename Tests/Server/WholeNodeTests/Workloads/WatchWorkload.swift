@@ -3,14 +3,14 @@ import A2RESP
 import A2RESPClient
 
 final class WatchWorkload: ClientWorkload {
-    private let cluster: SimulatedCluster
+    let cluster: SimulatedCluster
     private let key = Layout.strongPrefix + "watched"
     private var written: Set<Int64> = []
 
     init(on cluster: SimulatedCluster) { self.cluster = cluster }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
-        let client = JudgedClient(.strong, at: node, on: cluster)
+        let client = judgedClient(.strong, at: node)
         return [{ self.increment(client) }]
     }
 

@@ -1,0 +1,173 @@
+/// Tests the judge: each excuse is a sentence of a2-guarantees(7), and a fault just outside it fails a run.
+import A2Base
+import A2TestSupport
+import Foundation
+import Testing
+
+/// Three nodes in one region, with two copies of each partition: the first is on nodes 1 and 2, the second on 2 and 3.
+/// A fault begins at 100 s.
+private struct Story {
+    var guarantees: Guarantees
+
+    static let start: Int64 = 100_000
+
+    init(copies: Int? = 2, fsync: String = "always", evictionPolicy: String? = nil) {
+        guarantees = Guarantees(Layout(copies: copies, fsync: fsync, evictionPolicy: evictionPolicy))
+        let held = [1: PartitionSet(0), 2: PartitionSet([0, 1]), 3: PartitionSet(1)]
+        guarantees.placements = [Placement(regions: [1: 0, 2: 0, 3: 0], held: held, voters: [1, 2, 3], voterCount: 3)]
+    }
+
+    func with(_ kind: Disturbance.Kind, _ nodes: [Int] = [], links: Set<Link> = [], seconds: Int64 = 60) -> Story {
+        var story = self
+        story.guarantees.disturbances.append(
+            Disturbance(
+                kind: kind, nodes: nodes, links: links, startMilliseconds: Self.start,
+                endMilliseconds: Self.start + 1000 * seconds))
+        return story
+    }
+
+    func withLoss(_ excuse: Excuse, of node: Int, milliseconds: Int64) -> Story {
+        var story = with(.crash, [node])
+        story.guarantees.losses.append(Loss(node: node, excuse: excuse, period: Self.start - milliseconds...Self.start))
+        return story
+    }
+
+    /// A call that ends this long after the start of the fault.
+    static func call(_ services: Service..., at node: Int = 3, partition: Int = 0, after milliseconds: Int64) -> Request
+    {
+        let end = start + milliseconds
+        return Request(node: node, services: services, partitions: PartitionSet(partition), time: end - 1...end)
+    }
+}
+
+/// The verdict on a case that the excuse is meant for, and on those that differ from it in one respect.
+private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
+
+@Suite struct ExcuseTests {
+    @Test("Each excuse is a sentence of a2-guarantees(7)", arguments: Excuse.allCases)
+    func sentence(of excuse: Excuse) throws {
+        let page = try String(contentsOfFile: TestEnvironment.packageRoot + "/man/a2-guarantees.7", encoding: .utf8)
+        #expect(page.split(separator: "\n").joined(separator: " ").contains(excuse.sentence))
+    }
+
+    @Test("An excuse ends at its node, its partitions, its policy and its period", arguments: Excuse.allCases)
+    func bounds(of excuse: Excuse) throws {
+        let verdicts = try #require(Self.ofFailure(excuse) ?? Self.ofAnswer(excuse))
+        #expect(verdicts.inside == excuse)
+        #expect(verdicts.outside == verdicts.outside.map { _ in nil })
+    }
+
+    private static func ofFailure(_ excuse: Excuse) -> Verdicts? {
+        func judge(_ story: Story, _ inside: Request, _ outside: Request...) -> Verdicts {
+            (story.guarantees.excuse(forFailureOf: inside), outside.map(story.guarantees.excuse(forFailureOf:)))
+        }
+        let crash = Story().with(.crash, [1])
+        let isolation = Story().with(.cutLinks, links: [Link(3, 1), Link(3, 2)])
+        switch excuse {
+        case .failedNode:
+            return judge(
+                crash, Story.call(.local, at: 1, after: 60_000), Story.call(.local, at: 1, after: 60_002),
+                Story.call(.local, at: 2, after: 1))
+        case .onlyCopyOrVote:
+            return judge(
+                Story().with(.shutdown, [1]), Story.call(.quorum, after: 1), Story.call(.spread, after: 1),
+                Story.call(.strong, after: 1), Story.call(.quorum, partition: 1, after: 1))
+        case .takeover:
+            return judge(
+                crash, Story.call(.spread, after: 15_000), Story.call(.spread, after: 15_001),
+                Story.call(.spread, partition: 1, after: 1), Story.call(.strong, after: 15_001))
+        case .halfFailure:
+            return judge(
+                Story().with(.halfFailure, [1]), Story.call(.strong, after: 5000), Story.call(.strong, after: 5001))
+        case .brokenLink:
+            return judge(
+                Story().with(.cutLinks, links: [Link(3, 1)]), Story.call(.spread, after: 3001),
+                Story.call(.spread, after: 3002), Story.call(.spread, partition: 1, after: 1))
+        case .returningLink:
+            return judge(
+                Story().with(.cutLinks, links: [Link(3, 1)]), Story.call(.spread, after: 66_000),
+                Story.call(.spread, after: 66_001), Story.call(.spread, after: 59_999))
+        case .secondLostCopy:
+            var story = Story(copies: nil).with(.crash, [2])
+            story.guarantees.placements[0].lostNodes = [1]
+            return judge(story, Story.call(.quorum, after: 100_000), Story.call(.strong, after: 100_000))
+        case .slowness, .memoryLimit:
+            return judge(
+                Story().with(excuse == .slowness ? .slowness : .memoryLimit, [1]), Story.call(.spread, after: 50_000),
+                Story.call(.spread, partition: 1, after: 50_000), Story.call(.spread, after: 75_001))
+        case .noCopy:
+            return judge(
+                isolation, Story.call(.spread, after: 50_000), Story.call(.spread, partition: 1, after: 50_000))
+        case .noQuorum:
+            return judge(isolation, Story.call(.strong, after: 50_000), Story.call(.strong, at: 2, after: 50_000))
+        case .recovery:
+            return judge(isolation, Story.call(.strong, after: 75_000), Story.call(.strong, after: 75_001))
+        case .undecidedSwitch:
+            var story = crash
+            story.guarantees.switches = [(.converted, Story.start...Story.start + 1)]
+            return judge(story, Story.call(.converted, after: 50_000), Story.call(.migrated, after: 50_000))
+        case .eviction:
+            let cache = Story(evictionPolicy: "allkeys-lfu").guarantees
+            return (
+                cache.excuse(forOutOfMemoryDuring: 0...5000),
+                [cache.excuse(forOutOfMemoryDuring: 0...5001), Story().guarantees.excuse(forOutOfMemoryDuring: 0...1)]
+            )
+        case .everyMember:
+            let verdicts = [175_000, 175_001].map { crash.guarantees.excuse(forFailedOperationDuring: $0...$0) }
+            return (verdicts[0], [verdicts[1]])
+        default: return nil
+        }
+    }
+
+    private static func ofAnswer(_ excuse: Excuse) -> Verdicts? {
+        func judge(_ verdict: (Request) -> Excuse?, _ inside: Request, _ outside: Request...) -> Verdicts {
+            (verdict(inside), outside.map(verdict))
+        }
+        var guarantees = Story().with(.crash, [1]).guarantees
+        switch excuse {
+        case .failedHolder, .twoHomes:
+            if excuse == .twoHomes { guarantees = Story().with(.cutLinks, links: [Link(1, 3)]).guarantees }
+            return judge(
+                guarantees.excuse(forStaleAnswerTo:), Story.call(.spread, after: 1), Story.call(.spread, after: -1),
+                Story.call(.spread, partition: 1, after: 1), Story.call(.spread, .quorum, after: 1),
+                Story.call(.local, after: 1))
+        case .concurrentPop:
+            return judge(
+                { Story().guarantees.excuse(forRepetitionOf: Story.call(.local, at: 1, after: 0), by: $0) },
+                Story.call(.local, after: 501), Story.call(.local, after: 502), Story.call(.local, at: 1, after: 1),
+                Story.call(.spread, after: 1))
+        case .unsyncedWrites:
+            return judge(
+                Story(fsync: "everysec").withLoss(excuse, of: 1, milliseconds: 2000).guarantees.excuse(forLossOf:),
+                Story.call(.local, at: 1, after: -2000), Story.call(.local, at: 1, after: -2001),
+                Story.call(.local, at: 2, after: -1), Story.call(.strong, at: 1, after: -1))
+        case .unsentWrites:
+            return judge(
+                Story().withLoss(excuse, of: 1, milliseconds: 500).guarantees.excuse(forLossOf:),
+                Story.call(.spread, after: -500), Story.call(.spread, after: -501),
+                Story.call(.spread, partition: 1, after: -1), Story.call(.spread, .quorum, after: -1))
+        case .misdatedQuota:
+            let verdicts = [(1, -3_600_000), (2, -3_600_000), (1, -3000)].map { node, error in
+                guarantees.clockErrors = [(node, Story.start - 10_000...Story.start, Int64(error))]
+                return guarantees.excuse(forExceededRateDuring: Story.start...Story.start + 2000)
+            }
+            return (verdicts[0], Array(verdicts.dropFirst()))
+        case .deniedQuota:
+            let afterReturn = guarantees.excuseForDeniedRate
+            guarantees.placements[0].lostNodes = [1]
+            return (guarantees.excuseForDeniedRate, [afterReturn])
+        case .inexactTime:
+            guarantees.clockErrors = [(1, 10_000...20_000, 3000)]
+            let verdicts = [23_000, 23_001].map {
+                guarantees.unreportedClockErrorMilliseconds(at: $0) > 0 ? excuse : nil
+            }
+            return (verdicts[0], [verdicts[1]])
+        case .lackingBackup:
+            return judge(
+                { Story().guarantees.excuse(forRestoreWithout: $0, at: Story.start, lacking: [1]) },
+                Story.call(.spread, after: -500), Story.call(.spread, after: -501),
+                Story.call(.spread, partition: 1, after: -1))
+        default: return nil
+        }
+    }
+}

@@ -1,0 +1,172 @@
+/// The faults of networks, disks, clocks and memory.
+import A2RESP
+import A2RESPClient
+import A2Simulator
+
+extension SimulatedCluster {
+    /// Lets a fault last. The operator's patience begins at its end, and the clients slow down in the middle of a long one.
+    func lasting(milliseconds: Int) {
+        repairMilliseconds = max(repairMilliseconds, nowMilliseconds + Int64(milliseconds))
+        let edge = (start: Int(Guarantees.takeoverMilliseconds) + 3000, end: 2000)
+        guard milliseconds > 30_000 else { return pass(milliseconds: milliseconds) }
+        pass(milliseconds: edge.start)
+        calmly { pass(milliseconds: milliseconds - edge.start - edge.end) }
+        pass(milliseconds: edge.end)
+    }
+
+    func calmly(_ body: () -> Void) {
+        calmCount += 1
+        body()
+        calmCount -= 1
+    }
+
+    // MARK: Networks
+
+    func isolate(_ node: SimulatedNode, meanwhile: () -> Void) {
+        separate([node], from: nodes.filter { $0 !== node }, meanwhile)
+    }
+
+    func separate(_ one: [SimulatedNode], from other: [SimulatedNode], _ meanwhile: () -> Void) {
+        let pairs = one.flatMap { node in other.map { (node, $0) } }
+        disturbing(.cutLinks, links: pairs.map { Link($0.id, $1.id) }) { cutting(pairs.flatMap(paths), meanwhile) }
+    }
+
+    /// Divides the members into two halves. With `overlaps`, the node stays in reach of both.
+    func split(around node: SimulatedNode, overlaps: Bool, milliseconds: Int) {
+        var others = members.filter { $0 !== node }
+        var side = overlaps ? [] : [node]
+        while side.count + 1 < others.count { side.append(others.remove(at: random(below: others.count))) }
+        note("the sides are \(side.map(\.id)) and \(others.map(\.id))")
+        separate(side, from: others) { lasting(milliseconds: milliseconds) }
+    }
+
+    func disturbLink(of node: SimulatedNode, with fault: Fault, milliseconds: Int) {
+        guard members.count > 1 else { return }
+        let other = pick(members.filter { $0 !== node })
+        let affected = Array(paths(node, other).prefix(pick([1, 2])))
+        note("the other end is node \(other.id), in \(affected.count) directions")
+        disturbing(fault == .brokenLink ? .cutLinks : .slowness, links: [Link(node.id, other.id)]) {
+            switch fault {
+            case .brokenLink: cutting(affected) { lasting(milliseconds: milliseconds) }
+            case .slowLink:
+                delaying(affected, microseconds: pick([20_000, 300_000])) { lasting(milliseconds: milliseconds) }
+            case .lateMessages:
+                let delayMilliseconds = pick([300, 2000])
+                for _ in 0...min(milliseconds, 15_000) / delayMilliseconds {
+                    delaying(affected, microseconds: delayMilliseconds * 1000) { pass(milliseconds: 20) }
+                    pass(milliseconds: delayMilliseconds + 100)
+                }
+            case .lossyLink:
+                for path in affected { path.lossPercent = pick([2, 30]) }
+                lasting(milliseconds: milliseconds)
+                for path in affected { path.lossPercent = 0 }
+            case .narrowLink:
+                for path in affected { path.bytesPerMillisecond = pick([2, 50]) }
+                lasting(milliseconds: milliseconds)
+                for path in affected { path.bytesPerMillisecond = nil }
+            default:
+                for _ in 0..<8 {
+                    network.resetConnections(between: node.id, and: other.id, percent: 60)
+                    pass(milliseconds: random(below: 600))
+                }
+            }
+        }
+    }
+
+    func delaying(_ paths: [SimNetwork.Path], microseconds: Int, _ body: () -> Void) {
+        for path in paths { path.delayMicroseconds += microseconds }
+        body()
+        for path in paths { path.delayMicroseconds -= microseconds }
+    }
+
+    func banDials(to node: SimulatedNode, milliseconds: Int) {
+        let others = nodes.filter { $0 !== node }
+        disturbing(.halfFailure, links: others.map { Link(node.id, $0.id) }) {
+            for other in others {
+                network.path(from: other.id, to: node.id).dialBans += 1
+                network.resetConnections(between: other.id, and: node.id)
+            }
+            lasting(milliseconds: milliseconds)
+            for other in others { network.path(from: other.id, to: node.id).dialBans -= 1 }
+        }
+    }
+
+    // MARK: Disks and clocks
+
+    func disturbDisk(of node: SimulatedNode, with fault: Fault, milliseconds: Int) {
+        let machine = node.machine
+        switch fault {
+        case .stalledDisk:
+            machine.stalledPath = "/"
+            disturbing(.halfFailure, [node]) { stalling(node) { lasting(milliseconds: milliseconds) } }
+            machine.stalledPath = nil
+        case .slowDisk:
+            machine.slowSync = ("/", pick([100_000, 1_500_000]))
+            disturbing(.slowness, [node]) { lasting(milliseconds: milliseconds) }
+            machine.slowSync = nil
+        case .fullDisk:
+            machine.disk.capacityBytes = machine.disk.usedBytes
+            allowingErrors(["No space left", "the disk is full"], on: [node]) {
+                disturbing(.outage, [node]) { lasting(milliseconds: milliseconds) }
+            }
+            machine.disk.capacityBytes = .max
+        default:
+            machine.lacksDescriptors = true
+            allowingErrors(["open files"], on: [node]) {
+                disturbing(.outage, [node]) { lasting(milliseconds: milliseconds) }
+            }
+            machine.lacksDescriptors = false
+        }
+    }
+
+    func disturbClock(of node: SimulatedNode, with fault: Fault, milliseconds: Int) {
+        let error: Int64 =
+            switch fault {
+            case .clockLeap where members.count > 1: 86_400_000
+            case .clockBehind: -3_600_000
+            default: Int64(random(below: 6001)) - 3000
+            }
+        let start = nowMilliseconds
+        guarantees.clockErrors.append((node.id, start...start + Int64(milliseconds), error))
+        node.machine.wallOffsetMilliseconds += error
+        defer { node.machine.wallOffsetMilliseconds -= error }
+        guard abs(error) > 60_000 else { return lasting(milliseconds: milliseconds) }
+        // Of two nodes that disagree, the one whose clock is ahead stops writing.
+        let stopped = error < 0 && members.count < 3 ? members : [node]
+        allowingErrors(["ahead of this node's clock", "this node's clock", "timestamps"], on: members) {
+            disturbing(.outage, stopped) { lasting(milliseconds: milliseconds) }
+        }
+    }
+
+    // MARK: Memory
+
+    /// The memory creeps up, which makes the node wait again and again.
+    func pressMemory(of node: SimulatedNode, milliseconds: Int) {
+        disturbing(.memoryLimit, [node]) {
+            let limitBytes = Int(info(node, "memory").integer("a2_memory_limit") ?? 0)
+            node.process?.residentBytes = limitBytes - limitBytes / 19
+            pass(milliseconds: min(milliseconds, 1500))
+            node.process?.residentBytes += limitBytes / 100
+            lasting(milliseconds: max(milliseconds - 1500, 0))
+            node.process?.residentBytes = 0
+        }
+    }
+
+    func fillProcess(of node: SimulatedNode, milliseconds: Int) {
+        disturbing(.memoryLimit, [node]) {
+            node.process?.residentBytes = Int(info(node, "memory").integer("a2_memory_limit") ?? 0) / 100 * 99
+            lasting(milliseconds: 1200 + milliseconds)
+            node.process?.residentBytes = 0
+        }
+    }
+
+    func tightenMemory(of node: SimulatedNode, milliseconds: Int) {
+        guard layout.evictionPolicy == nil, !layout.spills else { return }
+        disturbing(.memoryLimit, [node]) {
+            // This leaves about 50 KB for data.
+            client(node.id).call("CONFIG SET maxmemory 0 memory-limit 95630kb")
+            lasting(milliseconds: milliseconds)
+            ask(node, "CONFIG SET memory-limit 0")
+        }
+    }
+}

@@ -1,0 +1,53 @@
+/// The reasons for which a run may have an error, a delay, a stale answer or a loss.
+///
+/// Each is one sentence of a2-guarantees(7). `ExcuseTests` checks that the page has it, and that a case just outside it fails.
+
+enum Excuse: String, CaseIterable, Sendable {
+    // Errors and delays.
+    case failedNode, onlyCopyOrVote, takeover, halfFailure, brokenLink, returningLink, slowness, memoryLimit
+    case noCopy, noQuorum, secondLostCopy, recovery, eviction, undecidedSwitch, everyMember
+    // Stale answers.
+    case failedHolder, twoHomes, concurrentPop
+    // Losses.
+    case unsyncedWrites, unsentWrites
+    // Quotas and restores.
+    case misdatedQuota, deniedQuota, inexactTime, lackingBackup
+
+    var sentence: String {
+        switch self {
+        case .failedNode: "The clients of a failed node have to connect to another one."
+        case .onlyCopyOrVote:
+            "The clients of other nodes see no error, unless a key's only copy or a vote that its quorum needs is on that node."
+        case .takeover:
+            "Spread keys, quorum commands and strong keys work again within 15 seconds and without an operator, if they have a copy or a vote to spare."
+        case .halfFailure:
+            "The clients of the other nodes are served normally again within five seconds, if there is a copy or a vote to spare."
+        case .brokenLink: "A third member carries it within three seconds."
+        case .returningLink: "A write that is on its way when the link breaks, or when it returns, gets UNCERTAIN."
+        case .slowness: "The commands that need that disk or link run at its pace, and can fail."
+        case .memoryLimit: "The node delays or rejects the commands that it runs, also for the clients of other nodes."
+        case .noCopy: "A running node serves a CRDT key if it has a copy or reaches one."
+        case .noQuorum:
+            "A quorum command needs a majority of the key's copies in the region, and a strong key needs a quorum of its voters."
+        case .secondLostCopy:
+            "So do quorum commands if a second holder loses its disk, or a write to its log is torn, before a substitute has its vote."
+        case .recovery: "When a failure ends, the commands that it has stopped work again within 15 seconds."
+        case .eviction: "While eviction falls behind, writes can get OOM for up to five seconds."
+        case .undecidedSwitch: "A node that cannot learn the decision refuses their commands."
+        case .everyMember: "A command or a tool that changes the whole cluster can fail while any member is disturbed."
+        case .failedHolder: "A client may then miss its own latest writes until the failed node returns."
+        case .twoHomes: "Until then, and during a network partition, a key can have two homes."
+        case .concurrentPop:
+            "A read may miss recent writes of other nodes, and a condition such as NX holds only on the node that tests it."
+        case .unsyncedWrites:
+            "With the default, everysec, the node can lose its last two seconds of writes, except those that had reached a peer."
+        case .unsentWrites: "Writes that had reached a peer are kept, and the replacement fetches them."
+        case .misdatedQuota: "names the faults of clocks and disks that can exceed a limit."
+        case .deniedQuota: "A failure makes a quota deny requests that it could have granted."
+        case .inexactTime:
+            "The time is as exact as the clocks agree; the restore reports a difference of more than 50 ms."
+        case .lackingBackup:
+            "If the backup of a member ends earlier, the list names that member and that time, and its later writes are restored only if they had reached another node."
+        }
+    }
+}

@@ -1,0 +1,314 @@
+/// The promises of a2-guarantees(7) as rules: which `Excuse`, if any, the faults of a run give a bad reply.
+///
+/// Every workload asks here as soon as it has such a reply, so a run fails during a fault, and not only after it. A call
+/// is judged at its end. An excuse holds only for the nodes, the partitions and the period of its fault.
+import A2Base
+
+struct Guarantees {
+    static let takeoverMilliseconds: Int64 = 15_000
+    static let halfFailureMilliseconds: Int64 = 5000
+    static let tunnelMilliseconds: Int64 = 3000
+    /// The longest pause between two dials, and a handshake.
+    static let redialMilliseconds: Int64 = 6000
+    static let recoveryMilliseconds: Int64 = 15_000
+    static let remoteCommandMillisecondsMax: Int64 = 20_000
+    static let evictionMillisecondsMax: Int64 = 5000
+    static let unsyncedMillisecondsMax: Int64 = 2000
+    /// A later reply counts as a failure.
+    static let replyMillisecondsMax: Int64 = 2000
+    /// Without a fault, a write has reached every peer after this long.
+    static let replicationMillisecondsMax: Int64 = 500
+
+    let layout: Layout
+    var disturbances: [Disturbance] = []
+    var placements: [Placement] = []
+    var losses: [Loss] = []
+    /// The periods in which a conversion or a migration may have been switching.
+    var switches: [(service: Service, period: ClosedRange<Int64>)] = []
+    var clockErrors: [(node: Int, period: ClosedRange<Int64>, milliseconds: Int64)] = []
+
+    init(_ layout: Layout) { self.layout = layout }
+
+    private func disturbances(during time: ClosedRange<Int64>) -> [Disturbance] {
+        disturbances.filter { time.overlaps($0.startMilliseconds...$0.endMilliseconds + Self.recoveryMilliseconds) }
+    }
+
+    private func placements(during time: ClosedRange<Int64>) -> ArraySlice<Placement> {
+        let first = placements.lastIndex { $0.sinceMilliseconds <= time.lowerBound } ?? 0
+        return placements[first...].prefix { $0.sinceMilliseconds <= time.upperBound }
+    }
+
+    /// The placements under which the request or the disturbances have begun, and all later ones.
+    private func placements(of request: Request, _ recent: [Disturbance]) -> ArraySlice<Placement> {
+        let start = recent.reduce(request.time.lowerBound) { min($0, $1.startMilliseconds) }
+        return placements(during: start...request.time.upperBound)
+    }
+
+    // MARK: Errors and delays
+
+    /// Whether the client's own node was unable to serve at some moment.
+    func hasFailed(_ node: Int, during time: ClosedRange<Int64>) -> Bool {
+        disturbances.contains { $0.nodes.contains(node) && $0.period.overlaps(time) }
+    }
+
+    func excuse(forFailureOf request: Request) -> Excuse? {
+        let recent = disturbances(during: request.time)
+        if recent.isEmpty, placements.last?.lostNodes.isEmpty != false { return nil }
+        if hasFailed(request.node, during: request.time) { return .failedNode }
+        let now = request.time.upperBound
+        // A node that says that it is ready after a crash serves its own keys.
+        let isRecovering = recent.contains {
+            $0.nodes.contains(request.node) && $0.impairment.contains(now)
+                && ($0.kind != .crash || request.services != [.local])
+        }
+        if isRecovering { return .recovery }
+        return request.services.lazy.compactMap { excuse(forFailureOf: $0, request, recent) }.first
+    }
+
+    private func excuse(forFailureOf service: Service, _ request: Request, _ recent: [Disturbance]) -> Excuse? {
+        if service == .local { return nil }
+        let now = request.time.upperBound
+        let isUndecided = switches.contains { switching in
+            switching.service == service && recent.contains { $0.impairment.overlaps(switching.period) }
+        }
+        if isUndecided { return .undecidedSwitch }
+        if service == .migrated { return nil }
+        let places = placements(of: request, recent)
+        let impairing = recent.filter { $0.impairment.contains(now) }
+        let used = nodes(usedFor: service, by: request, places, impairing)
+        for disturbance in impairing where disturbance.involves(used) {
+            if let excuse = excuse(whileAdaptingTo: disturbance, during: request.time, places, impairing) {
+                return excuse
+            }
+        }
+        func lacks(_ faults: [Disturbance]) -> Bool { places.contains { !$0.serves(service, request, layout, faults) } }
+        if lacks(impairing) {
+            let lasting = impairing.filter { $0.period.overlaps(request.time) }
+            if !lacks(lasting) { return .recovery }
+            if !lasting.isEmpty, lasting.allSatisfy({ $0.kind == .shutdown }) { return .onlyCopyOrVote }
+            return service == .spread || service == .reachable ? .noCopy : .noQuorum
+        }
+        let returns = recent.filter { $0.kind == .shutdown }.map(\.endMilliseconds)
+        let hasLacked = returns.contains { end in
+            (end...end + Self.recoveryMilliseconds).contains(now)
+                && lacks(disturbances.filter { $0.impairment.contains(end) })
+        }
+        if hasLacked { return .recovery }
+        return service == .quorum && hasLostSecondCopy(request) ? .secondLostCopy : nil
+    }
+
+    /// The time in which the other nodes notice a fault and go around it. They do not go around slowness or full memory.
+    private func excuse(
+        whileAdaptingTo disturbance: Disturbance, during time: ClosedRange<Int64>, _ places: ArraySlice<Placement>,
+        _ all: [Disturbance]
+    ) -> Excuse? {
+        let (start, end) = (disturbance.startMilliseconds, disturbance.endMilliseconds)
+        let now = time.upperBound
+        let isBridged = disturbance.kind == .cutLinks && places.allSatisfy { $0.bridges(disturbance) }
+        // The links of a node that cannot be dialled are replaced too, once it can.
+        let isReplaced = isBridged || disturbance.kind == .halfFailure && !disturbance.links.isEmpty
+        if isReplaced, (end...end + Self.redialMilliseconds).contains(now) { return .returningLink }
+        switch disturbance.kind {
+        case .shutdown: return nil
+        case .slowness: return .slowness
+        case .memoryLimit: return .memoryLimit
+        case .halfFailure where all.count == 1: return now - start <= Self.halfFailureMilliseconds ? .halfFailure : nil
+        case .cutLinks where isBridged && all.count == 1:
+            // A call that was on its way ends when the silence has closed its link.
+            let hasBegunInTime = time.lowerBound - start <= Self.tunnelMilliseconds
+            return hasBegunInTime && now - start <= Self.takeoverMilliseconds ? .brokenLink : nil
+        case .crash, .outage, .halfFailure, .cutLinks:
+            // Each further failure can undo a takeover.
+            let latest = all.map(\.startMilliseconds).max() ?? 0
+            return now - latest <= Self.takeoverMilliseconds ? .takeover : nil
+        }
+    }
+
+    /// With full copies, a region of three has no substitute for a member that stays dead, and no vote to spare.
+    private func hasLostSecondCopy(_ request: Request) -> Bool {
+        guard layout.copies == nil, let place = placements.last, place.copies(inRegionOf: request.node, layout) <= 3
+        else { return false }
+        let neighbours = place.holders(of: .all, inRegion: place.regions[request.node])
+        return !neighbours.isDisjoint(with: place.lostNodes)
+            && disturbances.contains { $0.kind == .crash && $0.involves(neighbours.subtracting(place.lostNodes)) }
+    }
+
+    /// The client's node, and those that may run or acknowledge its commands.
+    private func nodes(
+        usedFor service: Service, by request: Request, _ places: ArraySlice<Placement>, _ faults: [Disturbance]
+    ) -> Set<Int> {
+        places.reduce(into: [request.node]) { used, place in
+            switch service {
+            case .local, .migrated: break
+            case .strong: used.formUnion(place.voters)
+            case .converted: used.formUnion(place.regions.keys)
+            case .spread:
+                let hasOwnCopy = place.copiesInReach(of: request, layout, faults).own > 0
+                used.formUnion(
+                    place.holders(of: request.partitions, inRegion: hasOwnCopy ? place.regions[request.node] : nil))
+            case .quorum, .reachable:
+                // The node first fetches the writes of other regions that its neighbours have. One clean cut leaves none.
+                let fetches = faults.count > 1 || faults.contains { $0.kind == .slowness }
+                used.formUnion(
+                    place.holders(of: request.partitions, inRegion: fetches ? nil : place.regions[request.node]))
+            }
+        }
+    }
+
+    /// For an operation that needs all members, such as an undo or a conversion.
+    func excuse(forFailedOperationDuring time: ClosedRange<Int64>) -> Excuse? {
+        let isSettled = placements(during: time).allSatisfy { !$0.held.isEmpty && $0.lostNodes.isEmpty }
+        return isSettled && !disturbances.contains { $0.impairment.overlaps(time) } ? nil : .everyMember
+    }
+
+    /// `spell` is the time in which the client has had nothing but OOM.
+    func excuse(forOutOfMemoryDuring spell: ClosedRange<Int64>) -> Excuse? {
+        guard layout.evictionPolicy != nil else { return nil }
+        // An eviction frees its memory once every member has it.
+        let start = disturbances(during: spell).reduce(spell.lowerBound) { max($0, $1.impairment.upperBound) }
+        return spell.upperBound - start <= Self.evictionMillisecondsMax ? .eviction : nil
+    }
+
+    // MARK: Stale answers
+
+    /// Whether an answer may come from an earlier state, which lacks writes that the client made within `request.time`.
+    func excuse(forStaleAnswerTo request: Request) -> Excuse? {
+        guard request.services.contains(.spread) else { return excuse(forLossOf: request) }
+        let recent = disturbances.filter { $0.impairment.overlaps(request.time) }
+        guard !recent.isEmpty else { return nil }
+        let places = placements(of: request, recent)
+        let keepsCopyCount = Set(places.map { $0.copies(inRegionOf: request.node, layout) }).count == 1
+        if request.services.contains(.quorum), layout.fsync == "always", keepsCopyCount {
+            return excuse(forLossOf: request)
+        }
+        let used = nodes(usedFor: .spread, by: request, places, recent)
+        guard let failure = recent.first(where: { $0.kind != .shutdown && $0.involves(used) }) else { return nil }
+        return failure.links.isEmpty ? .failedHolder : .twoHomes
+    }
+
+    /// Whether two workers may have got the same job.
+    func excuse(forRepetitionOf first: Request, by second: Request) -> Excuse? {
+        if second.services == [.strong] { return nil }
+        if let excuse = excuse(forLossOf: first) { return excuse }
+        var both = second
+        both.time = min(first.time.lowerBound, second.time.lowerBound)...second.time.upperBound
+        let regions = placements(during: both.time).flatMap { [$0.regions[first.node], $0.regions[second.node]] }
+        let hasOneHome =
+            second.services.contains(.spread) ? Set(regions.compactMap(\.self)).count == 1 : first.node == second.node
+        if hasOneHome { return second.services.contains(.spread) ? excuse(forStaleAnswerTo: both) : nil }
+        let isRecent = second.time.lowerBound - first.time.upperBound <= Self.replicationMillisecondsMax
+        return isRecent || disturbances.contains { $0.impairment.overlaps(both.time) } ? .concurrentPop : nil
+    }
+
+    // MARK: Losses
+
+    /// Whether a crash or the loss of a machine may have taken this acknowledged write with it.
+    func excuse(forLossOf write: Request) -> Excuse? {
+        guard write.services != [.strong], case let near = losses.filter({ $0.period.overlaps(write.time) }),
+            !near.isEmpty
+        else { return nil }
+        let recent = disturbances.filter { $0.impairment.overlaps(write.time) }
+        let places = placements(of: write, recent)
+        let hasSecondCopy =
+            write.services.contains(.quorum) && places.allSatisfy { $0.copies(inRegionOf: write.node, layout) > 1 }
+        let authors = write.services.contains(.spread) ? nodes(usedFor: .spread, by: write, places, recent) : []
+        return near.first { loss in
+            (loss.node == write.node || authors.contains(loss.node)) && !(hasSecondCopy && loss.excuse == .unsentWrites)
+        }?.excuse
+    }
+
+    // MARK: Quotas and restores
+
+    /// A node that crashes while its clock is far behind, or just after, has dated its use of a rate too early.
+    func excuse(forExceededRateDuring window: ClosedRange<Int64>) -> Excuse? {
+        let isMisdated = clockErrors.contains { error in
+            let misdated = error.period.lowerBound...error.period.upperBound + 3000
+            return error.milliseconds < -60_000
+                && disturbances.contains {
+                    $0.kind == .crash && $0.nodes.contains(error.node) && misdated.contains($0.startMilliseconds)
+                        && window.contains($0.startMilliseconds)
+                }
+        }
+        return isMisdated ? .misdatedQuota : nil
+    }
+
+    /// In the quiet end of a run, only a member that is still dead keeps its tokens.
+    var excuseForDeniedRate: Excuse? { placements.last?.lostNodes.isEmpty == false ? .deniedQuota : nil }
+
+    /// How far a restore to `time` may be off because of wrong clocks, beyond what it reports.
+    func unreportedClockErrorMilliseconds(at time: Int64) -> Int64 {
+        clockErrors.map { error in
+            let reach = abs(error.milliseconds)
+            return (error.period.lowerBound - reach...error.period.upperBound + reach).contains(time) ? reach : 0
+        }.max() ?? 0
+    }
+
+    /// Whether a restore to `time` may miss a write, if it lacks the backups of these nodes.
+    func excuse(forRestoreWithout write: Request, at time: Int64, lacking: [Int]) -> Excuse? {
+        guard !lacking.isEmpty else { return nil }
+        let period = write.time.lowerBound...max(time, write.time.upperBound)
+        let recent = disturbances.filter { $0.impairment.overlaps(period) }
+        let places = placements(of: write, recent)
+        let authors = write.services.flatMap { nodes(usedFor: $0, by: write, places, recent) }
+        let hasReachedPeer = recent.isEmpty && time - write.time.upperBound > Self.replicationMillisecondsMax
+        return lacking.contains(where: authors.contains) && !hasReachedPeer ? .lackingBackup : nil
+    }
+}
+
+extension Placement {
+    func copies(inRegionOf node: Int, _ layout: Layout) -> Int { copies(inRegion: regions[node], layout) }
+
+    private func copies(inRegion region: Int?, _ layout: Layout) -> Int {
+        min(layout.copies ?? .max, regions.values.count { $0 == region })
+    }
+
+    /// The running members that a node reaches, directly or through one other.
+    private func reach(of node: Int, _ faults: [Disturbance]) -> Set<Int> {
+        let running = Set(regions.keys).subtracting(lostNodes).subtracting(faults.flatMap(\.nodes))
+        let cut = Set(faults.filter { $0.kind == .cutLinks }.flatMap(\.links))
+        let neighbours = running.filter { !cut.contains(Link(node, $0)) }
+        return running.filter { other in neighbours.contains { !cut.contains(Link($0, other)) } }
+    }
+
+    fileprivate func bridges(_ cut: Disturbance) -> Bool {
+        cut.links.allSatisfy { link in link.ends.allSatisfy { reach(of: $0, [cut]).isSuperset(of: link.ends) } }
+    }
+
+    /// The fewest copies in reach that any partition of the request has, in the client's region and in all.
+    fileprivate func copiesInReach(of request: Request, _ layout: Layout, _ faults: [Disturbance])
+        -> (own: Int, all: Int)
+    {
+        let reached = reach(of: request.node, faults)
+        // Substitutes have replaced the copies of a lost member.
+        let missing = regions.filter {
+            !reached.contains($0.key) && (layout.copies == nil || !lostNodes.contains($0.key))
+        }
+        var fewest = (own: Int.max, all: Int.max)
+        for partition in held.isEmpty || layout.copies == nil ? [0] : request.partitions.array {
+            var all = 0
+            for region in Set(regions.values) {
+                let gone = missing.count { $1 == region && (held[$0] ?? .all).contains(partition) }
+                let live = regions.count { $1 == region && reached.contains($0) }
+                let left = min(live, max(copies(inRegion: region, layout) - gone, 0))
+                if region == regions[request.node] { fewest.own = min(fewest.own, left) }
+                all += left
+            }
+            fewest.all = min(fewest.all, all)
+        }
+        return fewest
+    }
+
+    /// Whether the node reaches the copies or the voters that the service needs.
+    fileprivate func serves(_ service: Service, _ request: Request, _ layout: Layout, _ faults: [Disturbance]) -> Bool {
+        guard regions[request.node] != nil else { return true }
+        switch service {
+        case .local, .migrated: return true
+        case .spread, .reachable: return copiesInReach(of: request, layout, faults).all > 0
+        case .quorum:
+            return 2 * copiesInReach(of: request, layout, faults).own > copies(inRegionOf: request.node, layout)
+        case .strong: return 2 * voters.subtracting(reach(of: request.node, faults)).count < voterCount
+        case .converted:
+            return 2 * (regions.count - reach(of: request.node, faults).count) < min(regions.count, 3)
+        }
+    }
+}
