@@ -47,10 +47,6 @@ public struct Placement: Equatable, Sendable {
         planned = planned.map { $0.contains(added) ? $0 : $0 + [added] }
     }
 
-    public init(_ table: MemberTable, region: String, replaced: Set<UInt8> = []) {
-        self.init(members: Self.members(of: table, region: region), replaced: replaced)
-    }
-
     /// The plan's input. While a node changes its replica id it has two rows, of which the later statement counts.
     public static func members(of table: MemberTable, region: String) -> [Member] {
         let rows = table.present.filter { $0.region == region }.sorted {

@@ -75,10 +75,6 @@ public struct Cell: Equatable, Sendable {
 
     public init() {}
 
-    public init(settledValue: [UInt8], dot: Stamp, deadline: Int64?) {
-        bases = [CellBase(dot: dot, value: settledValue, deadline: deadline, isSettled: true)]
-    }
-
     public var isBlank: Bool {
         bases.isEmpty && patches.isEmpty && runs.isEmpty && resets.isEmpty && settledSum == nil && epoch.isZero
     }

@@ -86,9 +86,6 @@ public struct Manifest: Equatable, Sendable {
         return removed
     }
 
-    /// Removes a snapshot that cannot be read.
-    public mutating func remove(number: UInt64) { snapshots.removeAll { $0.number == number } }
-
     func encode() -> [UInt8] {
         var out = ByteBuffer(capacity: 256)
         Preamble.append(Self.magic, version: Self.version, to: &out)

@@ -94,7 +94,6 @@ public struct LogBatch {
 
     public var position: UInt64 { header.position }
     public var end: UInt64 { header.end }
-    public var entryCount: Int { Int(header.entryCount) }
     public var unixMilliseconds: Int64 { header.unixMilliseconds }
     public var entries: LogEntries { LogEntries(content, of: header.length) }
 }

@@ -39,7 +39,6 @@ public struct RecoveredLog: Sendable {
     public var isEmpty: Bool { segments.isEmpty }
     /// Where the oldest segment begins that may be read without a gap up to the end.
     public var firstPosition: UInt64? { segments.first?.segment.header.position }
-    public var batchBytes: Int { segments.reduce(0) { $0 + $1.endOffset } }
 
     /// Copies the torn tail to a file of its own, and returns its path. After a power failure the sync mark may be
     /// outdated, and the tail may then be a damaged batch that was acknowledged.

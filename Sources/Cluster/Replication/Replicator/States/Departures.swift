@@ -16,9 +16,6 @@ struct Departures {
 
     var isEmpty: Bool { unfinished.isEmpty }
 
-    /// The members with which this node has not compared its data since the departure.
-    func awaited(after gone: Replica) -> [Replica] { unfinished.contains(gone) ? awaited : [] }
-
     /// Returns whether all members have to be asked anew, which is so whenever they change. A joiner may have writes that
     /// no other member has, and a node that is gone may have passed some on to a member that had already answered.
     mutating func update(adding gone: [Replica], members present: [MemberEntry]) -> Bool {
