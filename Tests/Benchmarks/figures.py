@@ -854,7 +854,7 @@ def print_page():
     print_text(f"""a2 {a2} against Valkey {valkey}, Redis {redis} and etcd {etcd}, in one run on an idle machine with
         {os.cpu_count()} cores ({processor}) and Linux {os.uname().release.split("-")[0]}. Clients and servers share the
         cores. Ratios differ by up to a fifth between runs. This command measures again, and writes this page:""")
-    print("```sh\nTests/Benchmarks/figures.py .build/release/a2 PATH/valkey-server PATH/redis-server --embeddings MODEL.f32 > Tests/Figures.md\n```\n")
+    print("```sh\nTests/Benchmarks/figures.py .build/release/a2 PATH/valkey-server PATH/redis-server --embeddings MODEL.f32 --coverage .build/coverage/summary.md > Tests/Figures.md\n```\n")
     for title, print_table in TABLES.values():
         print(f"## {title}\n")
         print_table()
@@ -863,6 +863,8 @@ def print_page():
     print("## Where a2 loses\n")
     print_text("The rows above in which a rival is better by more than 5%, and the goals for spread data that are missed:")
     print(*(f"- {loss}" for loss in losses), sep="\n")
+    if arguments.coverage:
+        print("\n" + arguments.coverage.read_text(), end="")
 
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -873,6 +875,7 @@ parser.add_argument("--only", default="", help="print only the rows whose name c
 parser.add_argument("--rounds", type=int, default=5, help="of each CPU test; the table has the medians")
 parser.add_argument("--embeddings", type=pathlib.Path, nargs="+", default=[],
                     help=f"files with {VECTORS + QUERIES} vectors of {DIMENSIONS} floats of 32 bits, each named after its model")
+parser.add_argument("--coverage", type=pathlib.Path, help="the summary that coverage.py has written")
 arguments = parser.parse_args()
 
 if __name__ == "__main__":
