@@ -122,4 +122,20 @@ import Testing
             loseTail(cluster)
         }
     }
+
+    @Test("stability-timeout expels a dead member, unless it has the only copy of a partition", arguments: [1, 2])
+    func stabilityTimeout(copies: Int) {
+        simulate(Layout(copies: copies, options: ["stability-timeout=5"])) { cluster in
+            cluster.expectedErrors.append("expelling it (stability-timeout)")
+            cluster.ask(cluster[1], (0..<100).map { ["SET", "key:\($0)", "v"] })
+            cluster.awaitReplication()
+            cluster[3].process?.losePower()
+            cluster.pass(milliseconds: 20_000)
+            let isExpelled = cluster.members.contains { $0.hasLogged("expelling it") }
+            cluster.expect(isExpelled == (copies == 2), "node 3 is \(isExpelled ? "" : "not ")expelled")
+            if isExpelled { cluster[3].isMember = false } else { cluster.start(cluster[3]) }
+            cluster.awaitPlacement()
+            cluster.expect(cluster.ask(cluster[1], "DBSIZE").integer == 100, "keys are lost")
+        }
+    }
 }

@@ -131,7 +131,10 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
                 guarantees.excuse(forStaleAnswerTo:), Story.call(.spread, after: 1), Story.call(.spread, after: -1),
                 Story.call(.spread, partition: 1, after: 1), Story.call(.spread, .quorum, after: 1),
                 Story.call(.local, after: 1))
-        case .concurrentPop:
+        case .recentWrite:
+            let write = Story.call(.local, at: 1, after: -1)
+            #expect(guarantees.excuse(forMissing: write, in: Story.call(.local, after: 75_001)) == excuse)
+            #expect(guarantees.excuse(forMissing: write, in: Story.call(.local, after: 75_002)) == nil)
             return judge(
                 { Story().guarantees.excuse(forRepetitionOf: Story.call(.local, at: 1, after: 0), by: $0) },
                 Story.call(.local, after: 501), Story.call(.local, after: 502), Story.call(.local, at: 1, after: 1),
@@ -156,6 +159,12 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
             let afterReturn = guarantees.excuseForDeniedRate
             guarantees.placements[0].lostNodes = [1]
             return (guarantees.excuseForDeniedRate, [afterReturn])
+        case .unknownSigner:
+            var signing = Guarantees(Layout(hasSecret: true))
+            let withoutHurry = signing.excuseForUnknownSigner
+            signing.hasReplacedInHurry = true
+            guarantees.hasReplacedInHurry = true
+            return (signing.excuseForUnknownSigner, [withoutHurry, guarantees.excuseForUnknownSigner])
         case .inexactTime:
             guarantees.clockErrors = [(1, 10_000...20_000, 3000)]
             let verdicts = [23_000, 23_001].map {

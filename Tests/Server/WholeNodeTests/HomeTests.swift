@@ -1,4 +1,5 @@
 /// The clients of spread data while the homes of their keys change.
+import A2Base
 import A2Execution
 import A2RESP
 import A2RESPClient
@@ -6,6 +7,14 @@ import A2Replication
 import A2Simulator
 import A2TestSupport
 import Testing
+
+extension SimulatedCluster {
+    fileprivate func key(atHome id: Int) -> String {
+        let rows = PlacementReading(ask(self[id], "A2.PLACEMENT"))?.partitions ?? []
+        let names = (0..<100).map { "key:\($0)" }
+        return names.first { name in rows[name.withBytes { Slots.partition(of: $0) }].home == id } ?? ""
+    }
+}
 
 @Suite(.longRunning, .needsDebugBuild) struct HomeTests {
     private let layout = Layout(copies: 2)
@@ -200,6 +209,56 @@ import Testing
             cluster.pass(milliseconds: 2000)
             for node in cluster.nodes { cluster.checkMemory(of: node) }
             cluster.expect((try? connection?.next(before: nil))?.bytes?.count == 20_000, "the client gets no reply")
+        }
+    }
+
+    @Test("SCAN and RANDOMKEY find the keys of all homes") func walks() {
+        simulate(layout) { cluster in
+            let keys = (0..<200).map { "key:\($0)" }
+            cluster.ask(cluster[1], keys.map { ["SET", $0, "v"] })
+            var found: [String] = []
+            var cursor = "0"
+            repeat {
+                let page = cluster.ask(cluster[2], "SCAN \(cursor) COUNT 30").leaves
+                cursor = page[0]
+                found += page.dropFirst()
+            } while cursor != "0"
+            cluster.expect(found.sorted() == keys.sorted(), "SCAN finds \(found.count) keys")
+            cluster.expect(keys.contains(cluster.ask(cluster[3], "RANDOMKEY").text ?? ""), "RANDOMKEY finds no key")
+        }
+    }
+
+    @Test("A script that one node has just loaded runs at every home") func script() {
+        simulate(layout) { cluster in
+            let client = cluster.client(1)
+            // A script that was loaded has to run at once, before replication has brought it to the homes.
+            for path in cluster.paths(cluster[1]) { path.delayMicroseconds = 20_000 }
+            let hash = client.run([["SCRIPT", "LOAD", "return redis.call('INCR', KEYS[1])"]])[0].text ?? ""
+            let replies = client.run((0..<20).map { ["EVALSHA", hash, "1", "key:\($0)"] })
+            cluster.expect(replies.allSatisfy { $0 == .integer(1) }, "EVALSHA gives \(replies.map(\.leaves))")
+        }
+    }
+
+    @Test("A transaction fails if the home that had its WATCH is gone") func lostWatch() {
+        simulate(layout) { cluster in
+            let client = cluster.client(1)
+            let key = cluster.key(atHome: 2)
+            client.run([["WATCH", key]])
+            cluster.stop(cluster[2])
+            let replies = client.run([["MULTI"], ["SET", key, "v"], ["EXEC"]])
+            cluster.expect(replies[2].isNull, "EXEC gives \(replies[2].leaves)")
+            cluster.expect("EXISTS \(key)", at: 1, gives: "0")
+        }
+    }
+
+    @Test("Without a holder, a command fails within the wait for one, and has no effect") func noHolder() {
+        simulate(Layout(copies: 1)) { cluster in
+            let key = cluster.key(atHome: 2)
+            cluster.restart(cluster[2]) {
+                let milliseconds = cluster.milliseconds { cluster.expect("INCR \(key)", at: 1, gives: "CLUSTERDOWN") }
+                cluster.expect(milliseconds < 6000, "the refusal takes \(milliseconds) ms")
+            }
+            cluster.expect(cluster.ask(cluster[1], "INCR \(key)").integer == 1, "the refused write has run")
         }
     }
 }

@@ -263,4 +263,54 @@ extension SimulatedCluster {
             cluster.expect(account.contains("No acknowledged write is lost") == isKept, "RECOVER says \(account)")
         }
     }
+
+    @Test("A member that knows the original drops a clone that has linked first") func displacedClone() {
+        simulate(Layout()) { cluster in
+            let clone = cluster.makeClone(of: cluster[1])
+            cluster.pass(milliseconds: SimulatedCluster.noticedRollbackMillisecondsMin)
+            cluster.ask(cluster[1], "SET before original")
+            // The clone can only wait for node 1's own address, so node 2 alone admits it as a snapshot.
+            cluster.cutting(cluster.paths(cluster[1]) + cluster.paths(clone, cluster[3])) {
+                cluster.pass(milliseconds: 6000)
+                cluster.start(clone)
+                cluster.pass(milliseconds: 2000)
+                cluster.ask(cluster[1], "SET during original")
+            }
+            cluster.pass(milliseconds: 10_000)
+            cluster.expect("SET k v", at: clone.id, gives: "READONLY")
+            cluster.ask(cluster[1], "SET after original")
+            cluster.awaitEqualData()
+            cluster.expect("EXISTS before during after", at: 2, gives: "3")
+        }
+    }
+
+    @Test("A node that learns of its rollback only after it has opened its keyspaces gives up its vote")
+    func lateRollback() {
+        simulate(Layout(fsync: "everysec", hasKeyspace: true)) { cluster in
+            let voter = cluster.voter(of: 3)
+            let snapshot = cluster.outdatedSnapshot(of: cluster[3])
+            cluster.ask(cluster[1], "SET s:k later")
+            cluster.stop(cluster[3])
+            cluster[3].machine.disk = snapshot
+            // The votes wait for half a second, and the writes for five.
+            cluster.cutting(cluster.paths(cluster[3])) {
+                cluster.start(cluster[3])
+                cluster.pass(milliseconds: 2000)
+            }
+            cluster.awaitReady([cluster[3]])
+            cluster.expect("GET later", at: 3, gives: "original")
+            cluster.wait { cluster.voter(of: 3) == voter ? "the node votes with the promises of the snapshot" : nil }
+            cluster.expect(cluster.ask(cluster[3], "GET s:k").text == "later", "a strong write is lost")
+        }
+    }
+
+    @Test("A rollback within the clock lease is noticed by the writes that a peer has") func shortRollback() {
+        simulate(Layout(regions: [2])) { cluster in
+            let snapshot = cluster[2].machine.disk.volumeSnapshot(seed: 1)
+            cluster.ask(cluster[2], ["INCR count".words, "WAIT 1 0".words])
+            cluster.crash([cluster[2]], losesPower: true) { cluster[2].machine.disk = snapshot }
+            cluster.expect(cluster[2].hasLogged("was rolled back"), "the rollback is not noticed")
+            cluster.expect("INCR count", at: 2, gives: "2")
+        }
+    }
 }

@@ -158,4 +158,20 @@ extension SimulatedCluster {
             for id in 1...2 { cluster.expect("GET count", at: id, gives: "22") }
         }
     }
+
+    @Test("A node refuses a log that lacks a segment, and a repair fetches what it held", arguments: [1, 2])
+    func missingSegment(number: Int) {
+        simulate(Layout(regions: [2], options: ["snapshot-after-bytes=1gb"])) { cluster in
+            let node = cluster[2]
+            for key in 0..<30 { cluster.ask(node, "SET key:\(key) \(String(repeating: "x", count: 100_000))") }
+            cluster.stop(node)
+            node.machine.disk.setBytes(nil, of: "/data/log/0000000\(number).a2l")
+            cluster.expectedErrors += ["not started", "damaged"]
+            cluster.expect(!cluster.startsDespiteDamage(node), "the node serves without a part of its log")
+            node.options = ["repair-from-peers"]
+            cluster.start(node)
+            cluster.awaitReady([node])
+            cluster.expect("DBSIZE", at: 2, gives: "30")
+        }
+    }
 }

@@ -77,4 +77,14 @@ extension SimulatedCluster {
             }
         }
     }
+
+    @Test("A keyspace with COMMIT GLOBAL continues when its second region leaves, and warns") func lastRegion() {
+        simulate(Layout(regions: [2, 1])) { cluster in
+            cluster.ask(cluster[1], "A2.KEYSPACE CREATE s PREFIX s: COMMIT GLOBAL")
+            cluster.ask(cluster[1], "SET s:k v")
+            cluster.leave(cluster[3], losesPower: false)
+            cluster.expect(cluster.ask(cluster[2], "GET s:k").text == "v", "the strong key is lost")
+            cluster.expect(cluster.members.contains { $0.hasLogged("too few regions remain") }, "nobody warns")
+        }
+    }
 }

@@ -99,6 +99,8 @@ final class SimSocket: Pollable {
     private var hasOutputEnded = false
     private var outgoing: ArraySlice<(dueNanoseconds: Int64, segment: Segment)> = []
     private var isDeliveryPlanned = false
+    /// The first outgoing segment has taken its time on a narrow link.
+    private var hasPassedRate = false
     /// Sent, and not yet read by the peer.
     private var unreadBytes = 0
 
@@ -197,10 +199,7 @@ final class SimSocket: Pollable {
 
     private func transmit(_ segment: Segment) {
         let delay = Int64(path.delayMicroseconds) * 1000 + scheduler.duration(typicalMicroseconds: 50)
-        var due = max(scheduler.nowNanoseconds + delay, outgoing.last?.dueNanoseconds ?? 0)
-        if case .bytes(let bytes) = segment, let rate = path.bytesPerMillisecond {
-            due += Int64(bytes.count * 1_000_000 / rate)
-        }
+        let due = max(scheduler.nowNanoseconds + delay, outgoing.last?.dueNanoseconds ?? 0)
         outgoing.append((due, segment))
         if !exchange(&isDeliveryPlanned, with: true) { scheduler.after(nanoseconds: delay, deliver) }
     }
@@ -214,6 +213,13 @@ final class SimSocket: Pollable {
                 let pause = Int64(scheduler.random.below(2 * Self.retransmissionMicroseconds)) * 1000
                 return scheduler.after(nanoseconds: pause, deliver)
             }
+            // The rate applies now, so that waiting segments speed up when the link does.
+            if case .bytes(let bytes) = segment, let rate = path.bytesPerMillisecond,
+                !exchange(&hasPassedRate, with: true)
+            {
+                return scheduler.after(nanoseconds: Int64(bytes.count * 1_000_000 / rate), deliver)
+            }
+            hasPassedRate = false
             outgoing.removeFirst()
             if case .connect = segment { reachListener() } else { peer?.take(segment) }
         }

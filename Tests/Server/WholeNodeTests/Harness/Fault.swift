@@ -340,7 +340,8 @@ extension SimulatedCluster {
                 node.isMember = false
                 noteLoss(ofDiskOf: node)
                 lasting(milliseconds: milliseconds)
-                ask(pick(members), "A2.EXPEL \(node.id)")
+                // A lone survivor is no majority, so its rate limits wait until it knows that the other has stopped.
+                ask(pick(members), "A2.EXPEL \(node.id)" + (members.count == 1 ? " DEAD" : pick(["", " DEAD"])))
                 awaitDeparture(of: node)
                 awaitPlacement()
             }

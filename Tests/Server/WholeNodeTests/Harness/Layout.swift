@@ -20,6 +20,8 @@ struct Layout: Sendable {
     /// The nodes read the format level that only test builds have, so the operator can raise it.
     var readsNextFormat = false
     var options: [String] = []
+    /// This node has no clients, and so no writes of its own.
+    var standbyNode: Int?
     /// Between the nodes of one region, in each direction.
     var delayMicroseconds = 100
 

@@ -37,7 +37,13 @@ extension Scenario {
         {
             clients.append(.leases)
         }
-        if has(.olderCopy) || has(.rollback), keepsCRDTKeys, !clients.contains(.counters) { clients.append(.counters) }
+        let telling: [(workload: Clients, faults: [Fault])] = [
+            (.counters, [.olderCopy, .rollback]),
+            (.visibility, [.split, .overlappingSplit, .regionIsolation, .regionLoss]),
+        ]
+        for (workload, faults) in telling where faults.contains(where: has) && keepsCRDTKeys {
+            if !clients.contains(workload) { clients.append(workload) }
+        }
         // Busy clients of many workloads would make one run cost as much as ten others.
         if clients.count * layout.regions.reduce(0, +) > 12 { thinkMilliseconds = 300 }
     }
@@ -56,6 +62,7 @@ extension Scenario {
             layout.regions = [2]
             layout.copies = nil
             layout.hasKeyspace = false
+            layout.standbyNode = dice.pick([nil, 1, 2, 2])
         } else if [.expel, .leave, .interruptedLeave].contains(where: has), dice.chance(percent: 60) {
             layout.regions[0] += max(4 - layout.regions.reduce(0, +), 0)
         }
@@ -83,6 +90,7 @@ extension Scenario {
             layout.options.append(option)
         }
         layout.delayMicroseconds = dice.pick([100, 100, 5000])
+        if layout.regions.reduce(0, +) > 2, dice.chance(percent: 10) { layout.standbyNode = 3 }
         return layout
     }
 
@@ -159,7 +167,7 @@ extension Scenario {
         var choices: [Clients] =
             [.bulk] + services.flatMap { [.sessions($0), .queue($0), .accounts($0), .accounts($0)] }
         if layout.hasKeyspace { choices += [.linearizable, .watch] + (nodeCount > 2 ? [.leases] : []) }
-        if keepsCRDTKeys { choices += [.mixed, .quotas, .counters] }
+        if keepsCRDTKeys { choices += [.mixed, .quotas, .counters, .visibility] }
         // Some of its keys have a TTL.
         if layout.evictionPolicy == nil { choices.append(.ledger) }
         if keepsCRDTKeys, layout.copies == 3, layout.fsync == "always" { choices.append(.quorum) }

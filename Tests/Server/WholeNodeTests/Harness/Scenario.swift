@@ -12,7 +12,7 @@ struct Scenario: Sendable {
         case ledger, quorum
         /// The clients of `a2 bench linearizable`.
         case linearizable
-        case counters, watch, leases, quotas, conversions, mixed, bulk, migration, backups
+        case counters, visibility, watch, leases, quotas, conversions, mixed, bulk, migration, backups
     }
 
     var layout: Layout
@@ -96,6 +96,7 @@ extension SimulatedCluster {
         case .search(let service): SearchWorkload(service, on: self)
         case .accounts(let service): AccountWorkload(service, on: self)
         case .counters: CounterWorkload(on: self)
+        case .visibility: VisibilityWorkload(on: self)
         case .leases: LeaseWorkload(on: self)
         case .mixed: MixedWorkload(on: self)
         case .backups: BackupWorkload(on: self)
@@ -129,7 +130,7 @@ extension SimulatedCluster {
             var servedCount = 0
             while isServing {
                 for node in nodes[servedCount...] {
-                    for call in workloads.flatMap({ $0.clients(at: node) }) {
+                    for call in node.id == layout.standbyNode ? [] : workloads.flatMap({ $0.clients(at: node) }) {
                         repeatWhileServing(at: node, pauseMilliseconds: thinkMilliseconds, call)
                     }
                     repeatWhileServing(at: node, pauseMilliseconds: 1000) { self.checkMemory(of: node) }
@@ -173,7 +174,7 @@ extension SimulatedCluster {
         pass(milliseconds: 500)
         for (node, before) in zip(members, before) {
             for (then, now) in zip(before, node.process?.wakeUps ?? []) {
-                expect(now.count - then.count < 2000, "the thread \(now.thread) of node \(node.id) spins")
+                expect(now.count - then.count < 500, "the thread \(now.thread) of node \(node.id) spins")
             }
         }
     }

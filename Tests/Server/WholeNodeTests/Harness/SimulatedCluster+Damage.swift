@@ -60,7 +60,7 @@ extension SimulatedCluster {
         return kind
     }
 
-    private func startsDespiteDamage(_ node: SimulatedNode) -> Bool {
+    func startsDespiteDamage(_ node: SimulatedNode) -> Bool {
         start(node)
         node.process?.onExit = { _ in }
         wait { node.process?.state == .running ? client(node.id).call("A2.READY").errorText : nil }

@@ -88,6 +88,7 @@ extension SimulatedCluster {
 
     /// Loading takes seconds, as it does with real amounts of data.
     private func withSlowLinks(of node: SimulatedNode, _ body: () -> Void) {
+        guarantees.hasReplacedInHurry = true
         let microseconds = pick([0, 50_000, 200_000])
         // Partitions move four at a time, in several round trips each.
         repairMilliseconds = nowMilliseconds + (layout.copies != nil && microseconds > 50_000 ? 240_000 : 0)

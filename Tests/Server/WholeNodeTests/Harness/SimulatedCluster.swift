@@ -271,7 +271,9 @@ final class SimulatedCluster {
             expect(
                 !["impossible", "malformed"].contains(where: line.contains), "node \(node.id) rejects a peer: \(line)")
             guard line.hasPrefix("<3>") else { return }
-            let allowed = node.allowedErrors.filter { nowMilliseconds <= $0.untilMilliseconds }.flatMap(\.texts)
+            // A node that has just been paused logs what it had to say before.
+            let time = node.stalls.last { $0.upperBound > nowMilliseconds - 1000 }?.lowerBound ?? nowMilliseconds
+            let allowed = node.allowedErrors.filter { time <= $0.untilMilliseconds }.flatMap(\.texts)
             expect((allowed + expectedErrors).contains(where: line.contains), "node \(node.id) logs \(line)")
         }
         process.onProbe = { [self] in onProbe?(node, $0.description) }

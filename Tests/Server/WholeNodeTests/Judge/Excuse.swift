@@ -7,11 +7,11 @@ enum Excuse: String, CaseIterable, Sendable {
     case failedNode, onlyCopyOrVote, takeover, halfFailure, brokenLink, returningLink, slowness, memoryLimit
     case noCopy, noQuorum, secondLostCopy, recovery, eviction, undecidedSwitch, everyMember
     // Stale answers.
-    case failedHolder, twoHomes, concurrentPop
+    case failedHolder, twoHomes, recentWrite
     // Losses.
     case unsyncedWrites, unsentWrites
     // Quotas and restores.
-    case misdatedQuota, deniedQuota, inexactTime, lackingBackup
+    case misdatedQuota, deniedQuota, inexactTime, lackingBackup, unknownSigner
 
     var sentence: String {
         switch self {
@@ -37,7 +37,7 @@ enum Excuse: String, CaseIterable, Sendable {
         case .everyMember: "A command or a tool that changes the whole cluster can fail while any member is disturbed."
         case .failedHolder: "A client may then miss its own latest writes until the failed node returns."
         case .twoHomes: "Until then, and during a network partition, a key can have two homes."
-        case .concurrentPop:
+        case .recentWrite:
             "A read may miss recent writes of other nodes, and a condition such as NX holds only on the node that tests it."
         case .unsyncedWrites:
             "With the default, everysec, the node can lose its last two seconds of writes, except those that had reached a peer."
@@ -46,6 +46,7 @@ enum Excuse: String, CaseIterable, Sendable {
         case .deniedQuota: "A failure makes a quota deny requests that it could have granted."
         case .inexactTime:
             "The time is as exact as the clocks agree; the restore reports a difference of more than 50 ms."
+        case .unknownSigner: "If no earlier backup knows the keys of the successors, a restore asks for"
         case .lackingBackup:
             "If the backup of a member ends earlier, the list names that member and that time, and its later writes are restored only if they had reached another node."
         }

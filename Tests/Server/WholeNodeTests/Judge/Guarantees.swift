@@ -26,6 +26,8 @@ struct Guarantees {
     /// The periods in which a conversion or a migration may have been switching.
     var switches: [(service: Service, period: ClosedRange<Int64>)] = []
     var clockErrors: [(node: Int, period: ClosedRange<Int64>, milliseconds: Int64)] = []
+    /// A node has gone as soon as the successor of another was ready.
+    var hasReplacedInHurry = false
 
     init(_ layout: Layout) { self.layout = layout }
 
@@ -186,6 +188,21 @@ struct Guarantees {
         return failure.links.isEmpty ? .failedHolder : .twoHomes
     }
 
+    /// Whether a read may miss a write of another client that is older than `replicationMillisecondsMax`.
+    func excuse(forMissing write: Request, in read: Request) -> Excuse? {
+        if let excuse = excuse(forLossOf: write) { return excuse }
+        let recent = disturbances(during: read.time)
+        let places = placements(of: read, recent)
+        let service: Service = read.services.contains(.spread) ? .spread : .local
+        let used = nodes(usedFor: service, by: write, places, recent)
+            .union(nodes(usedFor: service, by: read, places, recent))
+        // Any other node may have been a relay or the helper of a tunnel.
+        let isDisturbed = recent.contains {
+            $0.involves(used) || read.time.lowerBound - $0.startMilliseconds <= Self.takeoverMilliseconds
+        }
+        return isDisturbed ? .recentWrite : nil
+    }
+
     /// Whether two workers may have got the same job.
     func excuse(forRepetitionOf first: Request, by second: Request) -> Excuse? {
         if second.services == [.strong] { return nil }
@@ -197,7 +214,7 @@ struct Guarantees {
             second.services.contains(.spread) ? Set(regions.compactMap(\.self)).count == 1 : first.node == second.node
         if hasOneHome { return second.services.contains(.spread) ? excuse(forStaleAnswerTo: both) : nil }
         let isRecent = second.time.lowerBound - first.time.upperBound <= Self.replicationMillisecondsMax
-        return isRecent || disturbances.contains { $0.impairment.overlaps(both.time) } ? .concurrentPop : nil
+        return isRecent || disturbances.contains { $0.impairment.overlaps(both.time) } ? .recentWrite : nil
     }
 
     // MARK: Losses
@@ -234,6 +251,8 @@ struct Guarantees {
 
     /// In the quiet end of a run, only a member that is still dead keeps its tokens.
     var excuseForDeniedRate: Excuse? { placements.last?.lostNodes.isEmpty == false ? .deniedQuota : nil }
+
+    var excuseForUnknownSigner: Excuse? { layout.hasSecret && hasReplacedInHurry ? .unknownSigner : nil }
 
     /// How far a restore to `time` may be off because of wrong clocks, beyond what it reports.
     func unreportedClockErrorMilliseconds(at time: Int64) -> Int64 {

@@ -275,7 +275,12 @@ extension SimulatedCluster {
             awaitReady([node])
         }
         let destination = isIntoRunningNode ? "--into \(node.machine.host):6379" : "-o /tmp/restored.a2s"
-        let (isSuccess, output) = backup("restore \(SimStore.path) \(flags) \(destination) --json", on: node)
+        let line = "restore \(SimStore.path) \(flags) \(destination) --json"
+        var (isSuccess, output) = backup(line, on: node)
+        if !isSuccess, output.contains("has never known") {
+            require(guarantees.excuseForUnknownSigner, for: output)
+            (isSuccess, output) = backup(line + " --force", on: node)
+        }
         expect(isSuccess, "restore \(flags) fails: \(output)")
         if !isIntoRunningNode {
             let line = "restore /tmp/restored.a2s --as-new-writes --data-dir /data --node-id \(node.id)"
