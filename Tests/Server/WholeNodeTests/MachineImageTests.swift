@@ -313,4 +313,20 @@ extension SimulatedCluster {
             cluster.expect("INCR count", at: 2, gives: "2")
         }
     }
+
+    @Test("A full cache evicts nothing while it collects its own writes") func eviction() {
+        simulate(Layout(regions: [2], evictionPolicy: "allkeys-lru")) { cluster in
+            let node = cluster[2]
+            cluster.ask(node, (0..<100).map { ["SET", "key:\($0)", String(repeating: "x", count: 10_000)] })
+            let copy = node.machine.disk.copyOfFiles(seed: 1)
+            cluster.stop(node)
+            node.machine.disk = copy
+            cluster.cutting(cluster.paths(node)) {
+                cluster.start(node)
+                cluster.ask(node, "CONFIG SET maxmemory 500kb")
+                cluster.client(2).run([["MULTI"], ["GET", "key:0"], ["EXEC"]])
+                cluster.expect("DBSIZE", at: 2, gives: "100")
+            }
+        }
+    }
 }

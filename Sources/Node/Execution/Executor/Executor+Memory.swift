@@ -58,6 +58,8 @@ extension Executor {
         // Only the primary may remove keys.
         if node[gate: .following] != nil { return true }
         let policy = node.memory.evictionPolicy
+        // A queued read gets here too. An eviction is a write, and would fork a node that still collects its earlier ones.
+        guard takesWrites else { return policy == .noEviction || node.memory.isFarOverLimit }
         // Do not attribute an eviction to the current client.
         let client = writer.take()
         defer { writer = client }
