@@ -340,8 +340,10 @@ extension SimulatedCluster {
                 node.isMember = false
                 noteLoss(ofDiskOf: node)
                 lasting(milliseconds: milliseconds)
-                // A lone survivor is no majority, so its rate limits wait until it knows that the other has stopped.
-                ask(pick(members), "A2.EXPEL \(node.id)" + (members.count == 1 ? " DEAD" : pick(["", " DEAD"])))
+                // Without DEAD, the node's share of a rate is free only after quota-isolation.
+                let saysDead = members.count == 1 || random(below: 2) == 0
+                if !saysDead { guarantees.hasExpelledInDoubt = true }
+                ask(pick(members), "A2.EXPEL \(node.id)" + (saysDead ? " DEAD" : ""))
                 awaitDeparture(of: node)
                 awaitPlacement()
             }

@@ -118,13 +118,14 @@ extension SimulatedCluster {
         if !lostNodes.isEmpty {
             explained = [
                 .nodeUnreachable, .isolated, .memberJoining, "partitions-moving", "stability-stalled", "copies-missing",
-                "voter-down", "votes-pending", "quotas-denied",
+                "voter-down", "votes-pending",
             ]
         }
         // See `MigrationWorkload.finish`.
         if layout.evictionPolicy != nil, hasMigration {
             explained.formUnion(["move-unfinished", .sourceLost])
         }
+        if guarantees.excuseForDeniedRate != nil { explained.insert("quotas-denied") }
         // This finding stays for five minutes.
         if members.contains(where: { $0.forksOfClones > 0 }) { explained.insert("history-forked") }
         // Workers on several nodes take the same jobs.

@@ -100,7 +100,8 @@ extension SimulatedCluster {
                 if nowMilliseconds < end { pass(milliseconds: 20) } else { calmly { pass(milliseconds: 20) } }
             }
         }
-        delaying(paths(node), microseconds: microseconds, body)
+        let links = microseconds == 0 ? [] : nodes.filter { $0 !== node }.map { Link(node.id, $0.id) }
+        disturbing(.slowness, links: links) { delaying(paths(node), microseconds: microseconds, body) }
         isLoading = false
         slowClients()
         repairMilliseconds = nowMilliseconds

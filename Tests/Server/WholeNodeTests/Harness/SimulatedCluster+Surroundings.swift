@@ -129,12 +129,19 @@ extension SimulatedCluster {
         let start = nowMilliseconds
         guarantees.clockErrors.append((node.id, start...start + Int64(milliseconds), error))
         node.machine.wallOffsetMilliseconds += error
-        defer { node.machine.wallOffsetMilliseconds -= error }
-        guard abs(error) > 60_000 else { return lasting(milliseconds: milliseconds) }
+        func lastUntilCorrected() {
+            lasting(milliseconds: milliseconds)
+            node.machine.wallOffsetMilliseconds -= error
+        }
+        guard abs(error) > 60_000 else { return lastUntilCorrected() }
         // Of two nodes that disagree, the one whose clock is ahead stops writing.
         let stopped = error < 0 && members.count < 3 ? members : [node]
         allowingErrors(["ahead of this node's clock", "this node's clock", "timestamps"], on: members) {
-            disturbing(.outage, stopped) { lasting(milliseconds: milliseconds) }
+            disturbing(.outage, stopped) {
+                lastUntilCorrected()
+                // No peer is left to confirm the correction, so the node asks for a restart.
+                if members.count == 1, nodes.count > 1 { restart(node) }
+            }
         }
     }
 

@@ -28,6 +28,8 @@ struct Guarantees {
     var clockErrors: [(node: Int, period: ClosedRange<Int64>, milliseconds: Int64)] = []
     /// A node has gone as soon as the successor of another was ready.
     var hasReplacedInHurry = false
+    /// A node was expelled without the operator's word that it has stopped.
+    var hasExpelledInDoubt = false
 
     init(_ layout: Layout) { self.layout = layout }
 
@@ -249,8 +251,10 @@ struct Guarantees {
         return isMisdated ? .misdatedQuota : nil
     }
 
-    /// In the quiet end of a run, only a member that is still dead keeps its tokens.
-    var excuseForDeniedRate: Excuse? { placements.last?.lostNodes.isEmpty == false ? .deniedQuota : nil }
+    /// In the quiet end of a run, only a node that may still be running somewhere keeps its tokens.
+    var excuseForDeniedRate: Excuse? {
+        placements.last?.lostNodes.isEmpty == false || hasExpelledInDoubt ? .deniedQuota : nil
+    }
 
     var excuseForUnknownSigner: Excuse? { layout.hasSecret && hasReplacedInHurry ? .unknownSigner : nil }
 
