@@ -167,7 +167,7 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
             return (signing.excuseForUnknownSigner, [withoutHurry, guarantees.excuseForUnknownSigner])
         case .inexactTime:
             guarantees.clockErrors = [(1, 10_000...20_000, 3000)]
-            let verdicts = [23_000, 23_001].map {
+            let verdicts = [43_000, 43_001].map {
                 guarantees.unreportedClockErrorMilliseconds(at: $0) > 0 ? excuse : nil
             }
             return (verdicts[0], [verdicts[1]])

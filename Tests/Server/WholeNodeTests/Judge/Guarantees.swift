@@ -262,7 +262,9 @@ struct Guarantees {
     func unreportedClockErrorMilliseconds(at time: Int64) -> Int64 {
         clockErrors.map { error in
             let reach = abs(error.milliseconds)
-            return (error.period.lowerBound - reach...error.period.upperBound + reach).contains(time) ? reach : 0
+            // The time of a keyspace makes up for the last second at a twentieth of the speed of the clocks.
+            let end = error.period.upperBound + reach + 20 * min(reach, 1000)
+            return (error.period.lowerBound - reach...end).contains(time) ? reach : 0
         }.max() ?? 0
     }
 

@@ -25,7 +25,10 @@ final class JudgedClient {
     private let workload: String
     private var outOfMemorySinceMilliseconds: Int64?
 
-    private static let codes = ChaosSession.faultCodes.union(["UNSENT", "UNCERTAIN", "EXECABORT", "UNBLOCKED", "OOM"])
+    /// NOREPLICAS comes from the closed source of a migration, through a node that has yet to learn of the switch.
+    private static let codes = ChaosSession.faultCodes.union([
+        "UNSENT", "UNCERTAIN", "EXECABORT", "UNBLOCKED", "OOM", "NOREPLICAS",
+    ])
     /// The default of PAUSE, and an election.
     private static let switchMillisecondsMax: Int64 = 4000
 
