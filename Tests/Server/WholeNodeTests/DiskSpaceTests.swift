@@ -56,7 +56,8 @@ import Testing
     @Test("A tier that could not grow on a full disk grows again, also if its values were deleted meanwhile")
     func tier() {
         simulate(Layout(regions: [1], spills: true)) { cluster in
-            let (node, disk) = (cluster[1], cluster[1].machine.disk)
+            let node = cluster[1]
+            let disk = node.machine.disk
             let capacity = cluster.figure("a2_tier_max_bytes", at: 1)
             let value = String(repeating: "x", count: 10_000)
             for key in 0..<60 { cluster.ask(node, "SET first:\(key) \(value)") }

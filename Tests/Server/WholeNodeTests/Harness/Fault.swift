@@ -261,7 +261,8 @@ extension SimulatedCluster {
 
     /// The node syncs nothing while `body` runs.
     func stalling(_ node: SimulatedNode, _ body: () -> Void) {
-        let (index, start) = (node.stalls.count, nowMilliseconds)
+        let index = node.stalls.count
+        let start = nowMilliseconds
         node.stalls.append(start...Int64.max)
         body()
         node.stalls[index] = start...nowMilliseconds

@@ -102,7 +102,7 @@ extension SimulatedCluster {
         let start = nowMilliseconds
         awaitInQuietEnd {
             let waiting = judgedClients.first { client in
-                guard client.node.isMember, client.lastSuccessMilliseconds ?? 0 < start else { return false }
+                guard client.node.isMember, (client.lastSuccessMilliseconds ?? 0) < start else { return false }
                 // Beside a dead member, a quorum may be missing for good.
                 return ![.noQuorum, .noCopy, .secondLostCopy].contains(
                     guarantees.excuse(forFailureOf: client.lastRequest))

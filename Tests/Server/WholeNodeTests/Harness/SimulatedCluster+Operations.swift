@@ -107,7 +107,8 @@ extension SimulatedCluster {
             // After a crash or beside a fast clock, stamps lead the clock by seconds.
             let isExact = guarantees.disturbances.isEmpty && guarantees.clockErrors.isEmpty
             pass(milliseconds: isExact ? pick([50, 4000]) : 4000)
-            let (time, moment) = (nowMilliseconds, node.machine.unixMilliseconds)
+            let time = nowMilliseconds
+            let moment = node.machine.unixMilliseconds
             pass(milliseconds: 20)
             if let error = client.connection.run([["DEL"] + keys, "WAITAOF 1 0 0".words]).compactMap(\.errorText).first
             {

@@ -85,7 +85,9 @@ struct Guarantees {
                 return excuse
             }
         }
-        func lacks(_ faults: [Disturbance]) -> Bool { places.contains { !$0.serves(service, request, layout, faults) } }
+        func lacks(_ faults: [Disturbance]) -> Bool {
+            places.contains { !$0.serves(service, to: request, layout, despite: faults) }
+        }
         if lacks(impairing) {
             let lasting = impairing.filter { $0.period.overlaps(request.time) }
             if !lacks(lasting) { return .recovery }
@@ -106,7 +108,8 @@ struct Guarantees {
         whileAdaptingTo disturbance: Disturbance, during time: ClosedRange<Int64>, _ places: ArraySlice<Placement>,
         _ all: [Disturbance]
     ) -> Excuse? {
-        let (start, end) = (disturbance.startMilliseconds, disturbance.endMilliseconds)
+        let start = disturbance.startMilliseconds
+        let end = disturbance.endMilliseconds
         let now = time.upperBound
         let isBridged = disturbance.kind == .cutLinks && places.allSatisfy { $0.bridges(disturbance) }
         // The links of a node that cannot be dialled are replaced too, once it can.
@@ -324,7 +327,9 @@ extension Placement {
     }
 
     /// Whether the node reaches the copies or the voters that the service needs.
-    fileprivate func serves(_ service: Service, _ request: Request, _ layout: Layout, _ faults: [Disturbance]) -> Bool {
+    fileprivate func serves(_ service: Service, to request: Request, _ layout: Layout, despite faults: [Disturbance])
+        -> Bool
+    {
         guard regions[request.node] != nil else { return true }
         switch service {
         case .local, .migrated: return true
