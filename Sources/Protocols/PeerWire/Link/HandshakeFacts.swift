@@ -177,5 +177,6 @@ public struct HandshakeFacts: Sendable {
 extension Refusal {
     /// A removed node may have the only copy of its last writes.
     public static let rejoinAdvice =
-        "save its data with 'a2 snapshot save', then restart it with an empty data directory to rejoin"
+        "save its data with 'a2 snapshot save' (with strong keys, stop it and add --data-dir), then restart it with an "
+        + "empty data directory to rejoin"
 }
