@@ -90,8 +90,8 @@ extension SimulatedCluster {
     private func withSlowLinks(of node: SimulatedNode, _ body: () -> Void) {
         guarantees.hasReplacedInHurry = true
         let microseconds = pick([0, 50_000, 200_000])
-        // Partitions move four at a time, in several round trips each.
-        repairMilliseconds = nowMilliseconds + (layout.copies != nil && microseconds > 50_000 ? 240_000 : 0)
+        // Partitions move four at a time, and a small window carries little in each round trip.
+        repairMilliseconds = nowMilliseconds + (microseconds > 50_000 ? 240_000 : 0)
         var isLoading = true
         // Busy clients write more than such links carry.
         let slowClients = concurrently { [self] in
@@ -115,7 +115,13 @@ extension SimulatedCluster {
         changingPlacement {
             for node in turns {
                 disturbing(.crash, [node]) {
+                    let lineCount = node.log.count
                     stop(node)
+                    // A stop does not wait for a member that is just linking again, and warns of that.
+                    let warnings = members.map { "stopping before node \($0.id) " }
+                    if node.log[lineCount...].contains(where: { warnings.contains(where: $0.contains) }) {
+                        noteLoss(ofDiskOf: node)
+                    }
                     replaceDisk(of: node)
                     withSlowLinks(of: node) {
                         start(node)
