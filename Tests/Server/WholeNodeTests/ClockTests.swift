@@ -136,7 +136,7 @@ import Testing
     @Test("A write with the consistency reachable does not wait for a holder whose clock is far behind")
     func reachableBesideSlowClock() {
         simulate(Layout(consistency: "reachable")) { cluster in
-            cluster.expectedErrors.append("clock")
+            cluster[3].allowedErrors.append((["this node's clock"], .max))
             cluster[3].machine.wallOffsetMilliseconds -= 3_600_000
             // For a minute the node still follows the time that its peers have confirmed.
             cluster.pass(milliseconds: 70_000)
