@@ -243,9 +243,9 @@ extension Replicator {
         if let peer = link.peer { finishDepartures(with: peer.replica) }
         let confirmedThen = faults.contains(.takesEarlierFences) ? .all : link.receiving.comparison.confirmedAtReport
         guard hasConfirmedAll(link), coversOwnPartitions(confirmedThen) else { return }
-        for stamp in known.stamps where stamp.replica != replica {
-            // The peer's own fence may be ahead of the frames it has sent; its heartbeats arrive in order with them.
-            if link.receiving.isResumed, stamp.replica == link.peerReplica { continue }
+        // The peer's own writes were left to its stream, which may be behind or have jumped since. Its own fence comes
+        // with its heartbeats, in order with the frames.
+        for stamp in known.stamps where stamp.replica != replica && stamp.replica != link.peerReplica {
             fences.advance(to: stamp)
         }
         adoptsCuts = true
