@@ -53,7 +53,42 @@ import A2NodeState
             #expect((present?.incarnation == successor.incarnation) == hasFix)
         }
 
+        @Test("Two tunnels to one member that open in the same turn both count as tunnels") func twoTunnels() throws {
+            let desk = try Desk()
+            let target = Tunnels.targetOffset + (try desk.takeDial())
+            let numbers = [desk.accept(), desk.accept()]
+            for (number, helper): (Int, UInt8) in zip(numbers, [3, 4]) {
+                var greeting = DirectGreeting(clusterID: Desk.clusterID, sender: helper, incarnation: 33, receiver: 1)
+                greeting.destination = 2
+                let request = Tunnels.Request(target: target, helper: helper, destination: 2)
+                desk.network.enterTunnel(request, after: greeting, try #require(desk.network.link(number)))
+            }
+            for number in numbers { desk.network.dialled(target: target, link: number, desk.moment) }
+            #expect(numbers.map { desk.network.link($0)?.helper } == [3, 4])
+        }
+
         // MARK: Resuming a stream
+
+        @Test("A peer's fence is not adopted between a jump of its stream and its next report") func fenceAfterJump()
+            throws
+        {
+            let desk = try Desk()
+            let link = try desk.becomeWritable().from
+            let tick = desk.now(minus: 0).tick
+            // The peer's write is left to its stream. That of the third node keeps the comparison open.
+            let writes = [desk.peer.replica, try third().replica].map { Stamp(tick: tick - 1, replica: $0) }
+            var report = VersionsReport(
+                applied: [AppliedFence(desk.peer.replica, tick: tick)],
+                partitions: [PartitionVersions(partition: 0, versions: VersionVector(writes))])
+            report.holdingNumber = desk.network.link(link)?.receiving.question.sentNumber ?? 0
+            desk.say(.versions(report), link)
+            desk.turn()
+            let request = try #require(desk.replicator.repair.needs.first?.request)
+            desk.say(.jumped(position: 1000), link)
+            desk.say(.statePhase(request: request, .absent, floor: .zero), link)
+            #expect(desk.network.link(link)?.receiving.comparison.isCatchingUp == false)
+            #expect(desk.replicator.fences[desk.peer.replica] < writes[0])
+        }
 
         @Test("A restored copy resumes no stream", arguments: [true, false])
         func restoredCopy(hasFix: Bool) throws {

@@ -39,6 +39,21 @@ import Testing
         }
     }
 
+    @Test("Both ends open their tunnels within three seconds, whichever is first") func laterEnd() {
+        simulate(Layout()) { cluster in
+            for _ in 0..<12 {
+                // A restart gives the node's timers another phase.
+                cluster.restart(cluster[2]) { cluster.pass(milliseconds: cluster.random(below: 1000)) }
+                cluster.pass(milliseconds: 2000 + cluster.random(below: 500))
+                cluster.cutting(cluster.paths(cluster[1], cluster[2])) {
+                    cluster.pass(milliseconds: Int(Guarantees.tunnelMilliseconds))
+                    cluster.expect(tunnelCount(cluster) == 2, "a tunnel is missing")
+                }
+                cluster.wait { tunnelCount(cluster) == 0 ? nil : "a tunnel remains" }
+            }
+        }
+    }
+
     @Test("A2.LINK DOWN allows a tunnel, and BLOCK does not") func policies() {
         simulate(Layout(copies: 2)) { cluster in
             for (policy, tunnels) in [("DOWN", 2), ("BLOCK", 0)] {

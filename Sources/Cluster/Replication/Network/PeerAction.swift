@@ -7,7 +7,7 @@ public enum PeerAction: Sendable {
     /// The host answers with `dialled` or `dialFailed` for that target.
     case dial(target: Int, address: PeerAddress)
     /// The network has forgotten this link, whose connection now leads on to another member. The host starts afresh on
-    /// it, and answers as for `dial`.
+    /// it, and answers with `dialled` for the same link, or with `closed`.
     case enterTunnel(link: Int, target: Int)
     /// The network has forgotten this link. The host sends `unsent`, and connects it with the other end.
     case serveTunnel(link: Int, unsent: [UInt8], to: TunnelEnd, between: [UInt8])

@@ -87,7 +87,7 @@ extension PeerNetwork {
             offers.dialling.remove(node)
             return delayOffers(to: node, now)
         }
-        if tunnels.agreed.removeValue(forKey: index) == nil { tunnels.dialling[index] = nil }
+        tunnels.dialling[index] = nil
         if index >= Tunnels.targetOffset { return }
         if let direct = DirectLinks.target(numbered: index) { return directLinks.retry(direct, &random, now) }
         let delay = targets[index].backoff.failed(&random)
@@ -110,8 +110,7 @@ extension PeerNetwork {
     /// `socket` is the other end of the connection, "ip:port".
     public func dialled(target: Int, link number: Int, socket: String = "", _ now: Moment) {
         setClock(now)
-        // The host enters a tunnel at once, so a dial for the same target is another attempt.
-        let helper = tunnels.agreed.removeValue(forKey: target)?.helper
+        let helper = tunnels.agreed.removeValue(forKey: number)?.helper
         let request = helper == nil ? tunnels.dialling.removeValue(forKey: target) : nil
         let offeredTo = Offers.node(ofTarget: target)
         if let offeredTo { offers.dialling.remove(offeredTo) }
@@ -160,6 +159,7 @@ extension PeerNetwork {
     public func closed(link number: Int, reason: String, _ now: Moment) {
         setClock(now)
         take(.closed(link: number), now)
+        if let request = tunnels.agreed.removeValue(forKey: number) { abandon(request, now) }
         guard let index = links.firstIndex(where: { $0.number == number }) else { return }
         let link = links.remove(at: index)
         forget(link)

@@ -28,8 +28,9 @@ struct Tunnels {
     }
 
     var outages: [Replica: Outage] = [:]
-    /// By dial target: the connections that are being made to a helper, and those that it has agreed to.
+    /// By dial target, the connections that are being made to a helper.
     var dialling: [Int: Request] = [:]
+    /// By link, the connections that a helper has agreed to. One target can have several at the same moment.
     var agreed: [Int: Request] = [:]
     /// By node id, the helper of the last link to that member.
     var helpers: [UInt8: UInt8] = [:]
@@ -56,7 +57,8 @@ extension PeerNetwork {
         guard settings.timing.tunnelMilliseconds > 0, !isGone else { return }
         maintainOffers(now)
         let former = exchange(&tunnels.outages, with: [:])
-        for member in members.present where member.node != nodeID && isBroken(member, now) {
+        for member in members.present where member.node != nodeID {
+            guard isBroken(member, wasBroken: former[member.replica] != nil, now) else { continue }
             var outage = former[member.replica] ?? Tunnels.Outage()
             outage.witnesses = outage.witnesses.filter { $0.value > now.monotonicMilliseconds }
             let due = outage.dueMilliseconds ?? now.monotonicMilliseconds + settings.timing.tunnelMilliseconds
@@ -66,11 +68,13 @@ extension PeerNetwork {
         }
     }
 
-    private func isBroken(_ member: MemberEntry, _ now: Moment) -> Bool {
+    private func isBroken(_ member: MemberEntry, wasBroken: Bool, _ now: Moment) -> Bool {
         if policies.isBlocked(member.node) { return false }
         let silenceMax = settings.timing.detector.probeMilliseconds + Int64(policies.delayMilliseconds(member.node))
-        return peer(member.replica)?.upstream == nil
-            || (detector.silentMilliseconds(of: member.replica, now) ?? 0) > silenceMax
+        guard let upstream = peer(member.replica)?.upstream.flatMap(link) else { return true }
+        // The member may be heard again through a tunnel of its own, which does not carry this node's link.
+        if wasBroken, now.monotonicMilliseconds - upstream.heardMilliseconds > silenceMax { return true }
+        return (detector.silentMilliseconds(of: member.replica, now) ?? 0) > silenceMax
     }
 
     /// The helpers take turns, beginning with those in the region of either end.
@@ -118,7 +122,7 @@ extension PeerNetwork {
             return openTunnel(from: source.node, to: request.destination, at: .link(link.number), asking)
         }
         detach(link)
-        tunnels.agreed[request.target] = request
+        tunnels.agreed[link.number] = request
         actions.append(.enterTunnel(link: link.number, target: request.target))
     }
 

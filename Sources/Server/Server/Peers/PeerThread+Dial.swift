@@ -131,9 +131,7 @@ extension PeerThread where Machine: ~Copyable {
     /// The TLS session with the helper ends without a word, and one with the destination takes its place.
     func enterTunnel(_ link: Int, target: Int) {
         needsTurn = true
-        guard let socket = sockets[link], socket.isOpen else {
-            return machine.dialFailed(target: target, reason: "the helper has closed the tunnel", now)
-        }
+        guard let socket = sockets[link], socket.isOpen else { return }
         socket.tls = nil
         socket.mayHaveInput = true
         beginLink(on: socket, target: target, address: "")
