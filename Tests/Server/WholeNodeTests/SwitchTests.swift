@@ -109,6 +109,36 @@ private let regions = Layout(regions: [1, 1, 1])
 @Suite(.longRunning, .needsDebugBuild) struct SwitchTests {
     enum Victim: CaseIterable { case coordinator, member, source }
 
+    @Test(
+        "A node on a directory from before the last switch sends no write to the wrong side", arguments: [false, true])
+    func olderDirectory(wasSwitched: Bool) {
+        simulate(Layout(copies: 2)) { cluster in
+            let move = MoveStory(cluster, hasKeyspace: false)
+            move.stopClients()
+            move.turn(toSwitched: wasSwitched)
+            let node = cluster[3]
+            let copy = node.machine.disk.copyOfFiles(seed: 1)
+            move.turn(toSwitched: !wasSwitched)
+            cluster.stop(node)
+            node.machine.disk = copy
+            var counts = [Int64](repeating: 0, count: 8)
+            let client = cluster.client(node.id)
+            cluster.delaying(cluster.paths(node), microseconds: 100_000) {
+                cluster.start(node)
+                for round in 0..<200 {
+                    let reply = client.call("INCR n:\(round % 8)")
+                    if !reply.isError { counts[round % 8] += 1 }
+                    cluster.expect(
+                        reply.errorText?.hasPrefix("NOREPLICAS") != true, "a write goes to the closed source")
+                    cluster.pass(milliseconds: 20)
+                }
+            }
+            let sums = cluster.ask(cluster[1], counts.indices.map { ["GET", "n:\($0)"] }).map(\.integer)
+            cluster.expect(sums == counts, "the counters are \(sums), not \(counts)")
+            move.end()
+        }
+    }
+
     @Test("Clients see no error on the way there, back, and there again", arguments: [regions, Layout(copies: 2)])
     func thereAndBack(layout: Layout) {
         simulate(layout) { cluster in

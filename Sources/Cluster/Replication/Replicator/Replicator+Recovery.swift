@@ -12,6 +12,7 @@ import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2PeerWire
+import Synchronization
 
 extension Replicator {
     /// Whether every write ever made under this replica id is here. Until then, even a clean stop must not mark the
@@ -42,6 +43,7 @@ extension Replicator {
     /// The original of a copy may have used the spare ids.
     func distrustDirectory() {
         network.markAsCopy()
+        node.cluster.routing.isOutdated.store(true, ordering: .relaxed)
         if !faults.contains(.usesSparesOfCopy) { spares.discardAll() }
     }
 
@@ -127,6 +129,7 @@ extension Replicator {
     /// No peer has more of this node's writes than its directory does, so that no longer counts as a copy.
     func settleHome() {
         network.beginServing()
+        node.cluster.routing.isOutdated.store(false, ordering: .relaxed)
         if recovery.adoptDirectory() { network.actions.append(.keepHome) }
     }
 

@@ -9,6 +9,7 @@ import A2Consensus
 import A2Keyspace
 import A2NodeState
 import A2RESP
+import Synchronization
 
 public enum Route {
     case run
@@ -232,6 +233,7 @@ struct Admission {
         let route = try route(to: destination, loop, routes, isOutOfMemory)
         // A node that is loading may not know the latest placement, keyspaces and phase of a migration.
         if route != nil, node.isLoading { throw .loading }
+        if case .forward(let destination) = route { try checkPhaseIsKnown(toForwardTo: destination) }
         guard case .reject(let error) = route else { return route }
         SpreadAdmission.count(error, on: node)
         throw error
@@ -297,6 +299,21 @@ struct Admission {
     }
 
     // MARK: A migration from Redis
+
+    /// A write that goes to the side which does not have the data is lost. An older state of the data directory may name
+    /// that side, and so may a node that the members no longer ask for its vote.
+    @inline(__always)
+    private func checkPhaseIsKnown(toForwardTo destination: Destination) throws(CommandError) {
+        var gate: WriteGate?
+        switch destination {
+        // The source can be reached before any member has had the chance to reveal a rollback.
+        case .source: gate = node[gate: .barred] ?? node[gate: .recovery] ?? node[gate: .starting]
+        // An owner refuses the keys that its keyspace has given back.
+        case .keyspace: return
+        default: if node.cluster.routing.isOutdated.load(ordering: .relaxed) { gate = node[gate: .recovery] }
+        }
+        if let gate, flags.union(executed?.flags ?? []).mayWrite { throw .built(gate.text) }
+    }
 
     /// A script of another database must not change the copy.
     @inline(never)

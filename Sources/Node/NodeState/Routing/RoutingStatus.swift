@@ -16,6 +16,8 @@ public final class RoutingStatus: Sendable {
     private let wasSpread = Atomic<Bool>(false)
     private let redirectsClients = Atomic<Bool>(false)
     private let isClusterEnabled = Atomic<Bool>(false)
+    /// The data directory is a copy, and the node has not fetched what happened since the copy was made.
+    public let isOutdated = Atomic<Bool>(false)
     /// Requests that this node has sent to other nodes, and that it has run for them. One may have many commands.
     public let forwardedRequests = Atomic<Int>(0)
     public let hostedRequests = Atomic<Int>(0)
