@@ -36,8 +36,8 @@ final class HostedKeyspace {
     private var hasUnstartedReads = false
     /// The monotonic time of the last order or request.
     private var activeMilliseconds: Int64 = 0
-    /// The log's time minus the monotonic clock is at least this, because an entry is applied after it is written.
-    private var timeLeadMilliseconds: Int64?
+    /// A time that the log had reached at a monotonic time, because an entry is applied after it is written.
+    private var reached: (timeMilliseconds: Int64, steadyMilliseconds: Int64)?
     /// See `RunnerOrder.requireClocks`.
     private var clockQuorum = 1
     var outputs: [ConsensusInput] = []
@@ -77,7 +77,14 @@ final class HostedKeyspace {
 
     /// The log's time has reached at least this.
     private func timeMilliseconds(at steady: Int64) -> Int64 {
-        max(state.timeMilliseconds, timeLeadMilliseconds.map { $0 + steady } ?? 0)
+        max(state.timeMilliseconds, reached.map { $0.timeMilliseconds + steady - $0.steadyMilliseconds } ?? 0)
+    }
+
+    /// Ignores entries that are applied late, such as the last ones of a dead owner, or the time of the election would be
+    /// missing from every TTL. `LogClock` never runs a tenth slower than the monotonic clock.
+    private func noteTimeOfState(at steady: Int64) {
+        if let (time, then) = reached, state.timeMilliseconds - time < (steady - then) * 9 / 10 { return }
+        reached = (state.timeMilliseconds, steady)
     }
 
     func follow(_ order: RunnerOrder, _ now: Moment, snapshotBucketsMax: Int) throws(ReplayFailure) {
@@ -87,10 +94,10 @@ final class HostedKeyspace {
         try state.follow(order, runner.context)
         switch order {
         case .reset, .close: break
-        case .finishLoading: timeLeadMilliseconds = state.timeMilliseconds - steady
+        case .finishLoading: reached = (state.timeMilliseconds, steady)
         case .load: report(.loaded)
         case .apply(let entries, let index):
-            if !entries.isEmpty { timeLeadMilliseconds = state.timeMilliseconds - steady }
+            if !entries.isEmpty { noteTimeOfState(at: steady) }
             report(.applied(through: index))
         case .allowReads: if owner == nil { role = .follower }
         case .requireClocks(let count): clockQuorum = count
@@ -149,7 +156,7 @@ final class HostedKeyspace {
         defer { if isTick { scheduleTick(after: steady) } }
         if let owner {
             owner.readClock(now, peerClocks)
-            timeLeadMilliseconds = owner.timeMilliseconds - steady
+            reached = (owner.timeMilliseconds, steady)
         }
         if isIndexing {
             _ = state.partition.pointee.orderedNames(database: state.definition.database, bucketsMax: 256)

@@ -47,6 +47,24 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("The time of an election counts for a TTL, also if only two clocks are left and one is behind")
+    func lateEntry() {
+        simulate(Layout(hasKeyspace: true, delayMicroseconds: 5000)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster[3].machine.wallOffsetMilliseconds -= 45_000
+            cluster.makeOwner(1)
+            cluster.ask(cluster[2], "SET s:lock a PX 30000")
+            let end = cluster.nowMilliseconds + 30_000
+            cluster.pass(milliseconds: 2000)
+            // The voters get this entry, but learn of its commit only from the next owner.
+            cluster.concurrently { cluster.client(1).call("INCR s:k") }
+            cluster.pass(milliseconds: 8)
+            cluster[1].process?.kill()
+            cluster.ask(cluster[2], "GET s:lock")
+            cluster.expectTTL(of: "s:lock", milliseconds: end - cluster.nowMilliseconds, at: cluster[2])
+        }
+    }
+
     @Test("A voter that is an hour ahead ends no lock when it takes over after a silence", arguments: [1, 3])
     func takeoverAfterSilence(wrong: Int) {
         simulate(Layout(hasKeyspace: true)) { cluster in
