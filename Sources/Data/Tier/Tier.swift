@@ -166,12 +166,18 @@ public final class Tier: Sendable {
     }
 
     private func pinAndWait(_ ids: [ColdID]) {
-        // Without a descriptor the caller does not wait, and its loads may block instead.
-        guard let done = try? WakeUp() else { return pin(ids[...]) {} }
+        guard let done = try? WakeUp() else { return pinAndPoll(ids) }
         for start in stride(from: 0, to: ids.count, by: Self.waitedRecordsMax) {
             pin(ids[start...].prefix(Self.waitedRecordsMax)) { done.signal() }
             done.waitAndClear()
         }
+    }
+
+    /// For a process at its limit of open files. A walk that went on without its records would ask for them again at once.
+    private func pinAndPoll(_ ids: [ColdID]) {
+        let isDone = Guarded(false)
+        pin(ids[...]) { isDone.withLock { $0 = true } }
+        while !isDone.withLock({ $0 }) { MachineFacts.pause(milliseconds: 1) }
     }
 
     /// Only readers call this, because a thread inherits its priority, and that of the snapshot's thread is low.

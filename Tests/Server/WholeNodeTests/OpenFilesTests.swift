@@ -49,6 +49,22 @@ import Testing
         }
     }
 
+    @Test("A query of strong keys waits for the tier without spinning") func tier() {
+        simulate(Layout(regions: [1], hasKeyspace: true, spills: true)) { cluster in
+            cluster.expectedErrors.append("open files")
+            let client = cluster.client(1)
+            client.call("FT.CREATE i ON HASH PREFIX 1 s: SCHEMA n NUMERIC")
+            client.call("FT.SEARCH i *")
+            cluster[1].machine.lacksDescriptors = true
+            for number in 1...20 {
+                client.call("HSET s:\(number) n \(number) text \(value.prefix(500))")
+                cluster.pass(milliseconds: number)
+                let count = client.call("FT.SEARCH i * LIMIT 0 0").elements?.first?.integer
+                cluster.expect(count == Int64(number), "the query finds \(count ?? 0) of \(number) keys")
+            }
+        }
+    }
+
     @Test("A voter waits for the next file of its log") func voter() {
         simulate(Layout(hasKeyspace: true)) { cluster in
             cluster.expectedErrors.append("open files")
