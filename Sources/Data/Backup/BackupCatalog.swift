@@ -98,10 +98,7 @@ public struct BackupCatalog {
             let present = Set(
                 try shipmentNames(of: backup.id).compactMap { Int($0) } + (fulls.contains(backup.id) ? [0] : []))
             guard let missing = (0...backup.shipmentCount).first(where: { !present.contains($0) }) else { continue }
-            // Retention may have begun since the index was read.
-            if try store.read("index/\(backup.id)", 0..<32 << 20).flatMap(BackupIndex.init(decoding:))?.isExpired
-                != false
-            {
+            if try hasExpiredMeanwhile(backup) {
                 backups.removeAll { $0.id == backup.id }
                 continue
             }
@@ -109,6 +106,11 @@ public struct BackupCatalog {
                 "the object \(backup.objectName(missing)) is missing", in: backup.id,
                 intact: backup.milestones.last { $0.number < missing })
         }
+    }
+
+    /// Another node may have begun to delete the backup since its index was read.
+    public func hasExpiredMeanwhile(_ backup: BackupIndex) throws -> Bool {
+        try store.read("index/\(backup.id)", 0..<32 << 20).flatMap(BackupIndex.init(decoding:))?.isExpired != false
     }
 
     /// Reads one object, and checks its seal. That needs no key.

@@ -75,15 +75,24 @@ public struct BackupTimeline {
             }
         for later in self.backups.sorted(by: { $0.fromUnixMilliseconds < $1.fromUnixMilliseconds })
         where !forks.contains(where: { $0.later.node == later.node }) {
+            let start = startUnixMilliseconds(of: later)
             let rival = self.backups.first { earlier in
                 earlier.node == later.node && earlier.id != later.id && earlier.sequence + later.sequence > 0
-                    && earlier.fromUnixMilliseconds <= later.fromUnixMilliseconds
-                    && earlier.untilUnixMilliseconds - later.fromUnixMilliseconds > Self.uncertainty(of: earlier, later)
+                    && earlier.untilUnixMilliseconds - start > Self.uncertainty(of: earlier, later)
+                    && startUnixMilliseconds(of: earlier) <= start
                     && !earlier.precedes(later.predecessor) && !branch(from: earlier.id).contains(later.id)
                     && !branch(from: later.id).contains(earlier.id)
             }
             if let rival { forks.append(BackupFork(earlier: rival, later: later)) }
         }
+    }
+
+    /// A process that starts with its clock behind dates its backup too early, but it has not begun before its predecessor.
+    private func startUnixMilliseconds(of backup: BackupIndex) -> Int64 {
+        guard let earliest = backups.first(where: { $0.precedes(backup.predecessor) })?.fromUnixMilliseconds,
+            earliest <= backup.untilUnixMilliseconds
+        else { return backup.fromUnixMilliseconds }
+        return max(backup.fromUnixMilliseconds, earliest)
     }
 
     private static func uncertainty(of earlier: BackupIndex, _ later: BackupIndex) -> Int64 {

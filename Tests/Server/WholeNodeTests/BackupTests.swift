@@ -294,6 +294,22 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A backup that is deleted while its node reads it is not reported as damaged") func deletedDuringCheck() {
+        simulate(single) { cluster in
+            cluster.scheduleBackups()
+            cluster.pass(milliseconds: 100_000)
+            let first = cluster.objects("")
+            cluster.store.trouble = (.slow, nil)
+            cluster.ask(cluster[1], "A2.RECORDS SET backup-request second")
+            cluster.wait { cluster[1].log.count { $0.contains("full backup sent") } == 2 ? nil : "no backup is sent" }
+            cluster.pass(milliseconds: 15_000)
+            for path in first { cluster.store.put(nil, at: path) }
+            cluster.store.trouble = nil
+            cluster.pass(milliseconds: 3000)
+            cluster.expect(!cluster[1].hasLogged("is damaged"), "the node reports damage")
+        }
+    }
+
     @Test("A changed bit anywhere in an object is reported as damage") func changedBit() {
         simulate(single) { cluster in
             cluster.scheduleBackups()

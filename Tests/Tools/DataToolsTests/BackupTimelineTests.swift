@@ -37,6 +37,18 @@ import Testing
         #expect(BackupTimeline(backups(of: 1, from: 0, until: 5)).dispensable(before: 800).isEmpty)
     }
 
+    @Test("A backup that is dated too early is no rival of one from a former disk") func misdated() {
+        let earlier = [fullCopy(of: 1, from: 100, until: 200), fullCopy(of: 1, from: 300, until: 400)]
+        var misdated = fullCopy(of: 1, from: 0, until: 500)
+        misdated.sequence = 2
+        misdated.predecessor = BackupPosition(id: earlier[1].id, shipmentCount: 0)
+        #expect(BackupTimeline(earlier + [misdated]).forks.isEmpty)
+        var clone = fullCopy(of: 1, from: 450, until: 600)
+        clone.sequence = 2
+        clone.predecessor = misdated.predecessor
+        #expect(BackupTimeline(earlier + [misdated, clone]).forks.count == 1)
+    }
+
     private func fullCopy(of node: UInt8, from: Int64 = 0, until: Int64, silent: [UInt8] = []) -> BackupIndex {
         var backup = backups(of: node, from: from, until: until)[0]
         backup.sequence = 1

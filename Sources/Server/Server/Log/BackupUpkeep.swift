@@ -91,7 +91,9 @@ final class BackupUpkeep {
                     try catalog.check(backup, object: number, progress: meanwhile)
                     checkedCounts[backup.id] = number + 1
                 }
-            } catch BackupFailure.damaged(let reason) { damage[backup.id] = reason }
+            } catch BackupFailure.damaged(let reason) {
+                if try !catalog.hasExpiredMeanwhile(backup) { damage[backup.id] = reason }
+            }
         }
         probe("a node has checked its backups")
         lastCheck = (current.id, now)
