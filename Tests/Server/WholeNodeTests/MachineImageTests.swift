@@ -1,6 +1,7 @@
 /// Machines that are cloned, disks that are rolled back or moved, and nodes that are replaced in a hurry.
 import A2CRDT
 import A2Consensus
+import A2Health
 import A2RESP
 import A2RESPClient
 import A2Replication
@@ -47,6 +48,9 @@ extension SimulatedCluster {
                 cluster.expect("SET k v", at: clone.id, gives: "READONLY another process")
                 cluster.expect(cluster.client(clone.id).call("GET s:k").isError, "the clone reads a strong key")
                 cluster.awaitHealth(at: 2, naming: "node-cloned")
+                cluster.pass(milliseconds: 6000)
+                let codes = NodeHealth.all(in: cluster.ask(clone, "A2.HEALTH"), of: "").flatMap(\.findings).map(\.code)
+                cluster.expect(codes == [.writesRefused], "the clone reports \(codes)")
                 cluster.expect(!clone.hasLogged("continues as replica"), "the clone has taken a replica id")
                 clone.process?.losePower()
             }

@@ -83,6 +83,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         report.name = MemberEntry(network.identity).shownName
         report.placement = network.statedPlacement
         report.isDraining = network.membership.isDraining
+        report.isExcluded = network.runs.standing.isExcluded
         report.readableLevel = settings.readableLevel
         report.clusterID = network.formation.clusterID
         report.isMember = network.formation.isMember

@@ -84,7 +84,9 @@ struct HealthFacts {
 
     /// Applies the rules.
     func judge() -> NodeHealth {
-        let observed = FindingRule.all.flatMap { rule in rule.findings(self).map { ($0, rule.timing) } }
+        // An excluded process misses its peers and quorums, but to repair the network or to replace them would do harm.
+        let rules = FindingRule.all.filter { !cluster.isExcluded || $0.code == .writesRefused }
+        let observed = rules.flatMap { rule in rule.findings(self).map { ($0, rule.timing) } }
         let now = node.process.steadyMilliseconds()
         var health = NodeHealth(name: name)
         health.region = settings.text(.region)

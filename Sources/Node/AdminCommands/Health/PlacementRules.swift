@@ -10,7 +10,9 @@ let placementRules: [FindingRule] = [
     FindingRule(
         code: "no-quorum", severity: .critical, isShared: true,
         meaning: "The node reaches no owner with a quorum for a strong keyspace, so the commands for its keys fail.",
-        nextStep: "bring its voters back; see which are down: a2 console :keyspaces"
+        nextStep:
+            "bring its voters back, or run A2.KEYSPACE RECOVER if most have lost their disks; see which are down: "
+            + "a2 console :keyspaces"
     ) { facts in
         facts.keyspaces.filter { $0.status != nil && !$0.hasQuorum }
             .observations { _ in "has no quorum" }

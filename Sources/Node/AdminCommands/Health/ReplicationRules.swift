@@ -178,7 +178,9 @@ let replicationRules: [FindingRule] = [
         return [
             Observation(
                 evidence: "\(process) has written on a clone or an outdated copy of that node's data directory",
-                nextStep: "move its clients to other nodes, and \(Refusal.rejoinAdvice); see: a2 help replace")
+                nextStep:
+                    "this finding stays for five minutes after the cure. If that process still runs, move its clients "
+                    + "to other nodes, and \(Refusal.rejoinAdvice); see: a2 help replace")
         ]
     },
     FindingRule(

@@ -112,6 +112,8 @@ public struct ClusterReport: Sendable {
     public var isPlanPending = false
     /// A2.LEAVE is waiting until other nodes have taken this node's partitions.
     public var isDraining = false
+    /// The members refuse this process, because it runs on a clone or an outdated copy of a data directory.
+    public var isExcluded = false
     /// Sorted by replica id.
     public var peers: [Peer] = []
     /// The node of each replica id that was taken from the pool.

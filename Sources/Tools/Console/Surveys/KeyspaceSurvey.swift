@@ -80,7 +80,8 @@ final class KeyspaceSurvey: Survey {
                     ? "no a2 node has answered" : "no strong keyspaces; A2.KEYSPACE CREATE makes one"
                 : ViewNumber.count(keyspaces.count, "strong keyspace")
                     + (stopped.isEmpty
-                        ? "" : ", \(stopped.count) without a quorum: restart its voters or restore their links"),
+                        ? ""
+                        : ", \(stopped.count) without a quorum: bring its voters back, or see A2.KEYSPACE RECOVER"),
             columns: [
                 ViewColumn(title: "KEYSPACE"), ViewColumn(title: "DB:PREFIX", rank: 2),
                 ViewColumn(title: "KEYS", isRight: true, rank: 1), ViewColumn(title: "OWNER"),
