@@ -106,6 +106,12 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
             var story = crash
             story.guarantees.switches = [(.converted, Story.start...Story.start + 1)]
             return judge(story, Story.call(.converted, after: 50_000), Story.call(.migrated, after: 50_000))
+        case .stuckMigration:
+            var story = crash
+            story.guarantees.switches = [(.migrated, Story.start...Story.start + 1)]
+            return judge(
+                story, Story.call(.migrated, after: 75_000), Story.call(.migrated, after: 75_002),
+                Story.call(.local, after: 1))
         case .eviction:
             let cache = Story(evictionPolicy: "allkeys-lfu").guarantees
             return (
@@ -167,10 +173,10 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
             return (signing.excuseForUnknownSigner, [withoutHurry, guarantees.excuseForUnknownSigner])
         case .inexactTime:
             guarantees.clockErrors = [(1, 10_000...20_000, 3000)]
-            let verdicts = [43_000, 43_001].map {
-                guarantees.unreportedClockErrorMilliseconds(at: $0) > 0 ? excuse : nil
+            let verdicts = [(43_000, true), (43_001, true), (23_001, false)].map {
+                guarantees.unreportedClockErrorMilliseconds(at: $0, hasStrongKeys: $1) > 0 ? excuse : nil
             }
-            return (verdicts[0], [verdicts[1]])
+            return (verdicts[0], Array(verdicts.dropFirst()))
         case .lackingBackup:
             return judge(
                 { Story().guarantees.excuse(forRestoreWithout: $0, at: Story.start, lacking: [1]) },

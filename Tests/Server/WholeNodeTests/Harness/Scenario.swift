@@ -84,8 +84,9 @@ extension ClientWorkload {
 }
 
 extension SimulatedCluster {
-    /// The keys of the workloads take a small part of this.
+    /// The keys of the workloads take a small part of this, except for the accounts, which grow with every write.
     private static let memoryBytesMax: Int64 = 8 << 20
+    private static let accountCellBytesMax = 256
     /// With small limits, ordinary turns stay below 17,000. A flush that is merged in one turn takes 50,000.
     private static let peerTurnVisitsMax = 30_000
 
@@ -160,7 +161,8 @@ extension SimulatedCluster {
     func checkMemory(of node: SimulatedNode) {
         let info = InfoText(client(node.id).call("INFO memory").text ?? "")
         let bytes = ["used_memory", "mem_clients_normal"].compactMap(info.integer).reduce(0, +)
-        expect(bytes < Self.memoryBytesMax, "node \(node.id) uses \(bytes) bytes")
+        let limit = Self.memoryBytesMax + Int64(Self.accountCellBytesMax * accountCellCount)
+        expect(bytes < limit, "node \(node.id) uses \(bytes) bytes")
         let visits = node.process?.visitsInLongestTurn(ofThread: "a2-peers") ?? 0
         // Links between regions are compressed, so their bytes do not tell how much work they bring.
         expect(

@@ -76,8 +76,6 @@ final class SimulatedCluster {
     /// What operations have left for the quiet end of the run, and for the time when all copies agree.
     var finalSteps: [() -> Void] = []
     var finalChecks: [() -> Void] = []
-    /// With fewer than three clocks, the one that a node starts with dates its backups for ten minutes.
-    private(set) var hasStartedWithWrongClock = false
     /// Whether an operator adopts and releases the keys of `Service.converted`.
     var hasConversions = false
     /// The cells that `AccountWorkload` has written. A resync merges a partition, which may have all of them, in one turn.
@@ -248,7 +246,7 @@ final class SimulatedCluster {
 
     func start(_ node: SimulatedNode) {
         note("node \(node.id) starts")
-        if members.count < 3, abs(node.machine.wallOffsetMilliseconds) > 50 { hasStartedWithWrongClock = true }
+        if members.count < 3 { guarantees.startsWithoutThirdClock.append(nowMilliseconds) }
         let process = SimProcess(on: node.machine, mutations: mutations) { [self] in
             do {
                 let flags = try ParsedArguments(.serve, arguments(of: node)).options
@@ -268,6 +266,9 @@ final class SimulatedCluster {
             note("[\(node.id)] \(line.dropLast())")
             node.log.append(line)
             followVoters(inLogLine: line)
+            if ["the disk is full", "open files"].contains(where: line.contains), line.hasPrefix("<3>") {
+                guarantees.noteOnset(ofOutageOf: node.id, at: nowMilliseconds)
+            }
             expect(
                 !["impossible", "malformed"].contains(where: line.contains), "node \(node.id) rejects a peer: \(line)")
             guard line.hasPrefix("<3>") else { return }

@@ -49,6 +49,8 @@ struct Disturbance {
     var links: Set<Link> = []
     var startMilliseconds: Int64 = 0
     var endMilliseconds = Int64.max / 2
+    /// When the node has begun to reject writes. A full disk stops it only once the space of its log is used up.
+    var onsetMilliseconds: Int64?
 
     /// The other nodes may not count on its nodes and links during this time.
     var impairment: ClosedRange<Int64> {

@@ -5,7 +5,7 @@
 enum Excuse: String, CaseIterable, Sendable {
     // Errors and delays.
     case failedNode, onlyCopyOrVote, takeover, halfFailure, brokenLink, returningLink, slowness, memoryLimit
-    case noCopy, noQuorum, secondLostCopy, recovery, eviction, undecidedSwitch, everyMember
+    case noCopy, noQuorum, secondLostCopy, recovery, eviction, undecidedSwitch, stuckMigration, everyMember
     // Stale answers.
     case failedHolder, twoHomes, recentWrite
     // Losses.
@@ -34,6 +34,7 @@ enum Excuse: String, CaseIterable, Sendable {
         case .recovery: "When a failure ends, the commands that it has stopped work again within 15 seconds."
         case .eviction: "While eviction falls behind, writes can get OOM for up to five seconds."
         case .undecidedSwitch: "A node that cannot learn the decision refuses their commands."
+        case .stuckMigration: "If a member fails during a switch, commands can wait or fail until it has returned."
         case .everyMember: "A command or a tool that changes the whole cluster can fail while any member is disturbed."
         case .failedHolder: "A client may then miss its own latest writes until the failed node returns."
         case .twoHomes: "Until then, and during a network partition, a key can have two homes."
@@ -45,7 +46,8 @@ enum Excuse: String, CaseIterable, Sendable {
         case .misdatedQuota: "names the faults of clocks and disks that can exceed a limit."
         case .deniedQuota: "A failure makes a quota deny requests that it could have granted."
         case .inexactTime:
-            "The time is as exact as the clocks agree; the restore reports a difference of more than 50 ms."
+            "The time is as exact as the clocks agree; the restore reports a difference of more than 50 ms. "
+                + "Strong keys follow a clock that was set within 20 seconds, and the restore does not report that."
         case .unknownSigner: "If no earlier backup knows the keys of the successors, a restore asks for"
         case .lackingBackup:
             "If the backup of a member ends earlier, the list names that member and that time, and its later writes are restored only if they had reached another node."

@@ -26,6 +26,8 @@ struct Guarantees {
     /// The periods in which a conversion or a migration may have been switching.
     var switches: [(service: Service, period: ClosedRange<Int64>)] = []
     var clockErrors: [(node: Int, period: ClosedRange<Int64>, milliseconds: Int64)] = []
+    /// When a process has started in a cluster of one or two members.
+    var startsWithoutThirdClock: [Int64] = []
     /// A node has gone as soon as the successor of another was ready.
     var hasReplacedInHurry = false
     /// A node was expelled without the operator's word that it has stopped.
@@ -49,6 +51,13 @@ struct Guarantees {
     }
 
     // MARK: Errors and delays
+
+    mutating func noteOnset(ofOutageOf node: Int, at time: Int64) {
+        for (index, outage) in disturbances.enumerated()
+        where outage.kind == .outage && outage.nodes == [node] && outage.period.contains(time) {
+            disturbances[index].onsetMilliseconds = outage.onsetMilliseconds ?? time
+        }
+    }
 
     /// Whether the client's own node was unable to serve at some moment.
     func hasFailed(_ node: Int, during time: ClosedRange<Int64>) -> Bool {
@@ -75,7 +84,7 @@ struct Guarantees {
         let isUndecided = switches.contains { switching in
             switching.service == service && recent.contains { $0.impairment.overlaps(switching.period) }
         }
-        if isUndecided { return .undecidedSwitch }
+        if isUndecided { return service == .migrated ? .stuckMigration : .undecidedSwitch }
         if service == .migrated { return nil }
         let places = placements(of: request, recent)
         let impairing = recent.filter { $0.impairment.contains(now) }
@@ -126,7 +135,7 @@ struct Guarantees {
             return hasBegunInTime && now - start <= Self.takeoverMilliseconds ? .brokenLink : nil
         case .crash, .outage, .halfFailure, .cutLinks:
             // Each further failure can undo a takeover.
-            let latest = all.map(\.startMilliseconds).max() ?? 0
+            let latest = all.map { $0.onsetMilliseconds ?? $0.startMilliseconds }.max() ?? 0
             return now - latest <= Self.takeoverMilliseconds ? .takeover : nil
         }
     }
@@ -261,12 +270,19 @@ struct Guarantees {
 
     var excuseForUnknownSigner: Excuse? { layout.hasSecret && hasReplacedInHurry ? .unknownSigner : nil }
 
+    /// With fewer than three clocks, the time that a process finds in its first seconds dates its backups for ten minutes.
+    var hasMisdatedBackups: Bool {
+        clockErrors.contains { error in
+            abs(error.milliseconds) > 45 && startsWithoutThirdClock.contains { error.period.overlaps($0...$0 + 3000) }
+        }
+    }
+
     /// How far a restore to `time` may be off because of wrong clocks, beyond what it reports.
-    func unreportedClockErrorMilliseconds(at time: Int64) -> Int64 {
+    func unreportedClockErrorMilliseconds(at time: Int64, hasStrongKeys: Bool) -> Int64 {
         clockErrors.map { error in
             let reach = abs(error.milliseconds)
             // The time of a keyspace makes up for the last second at a twentieth of the speed of the clocks.
-            let end = error.period.upperBound + reach + 20 * min(reach, 1000)
+            let end = error.period.upperBound + reach + (hasStrongKeys ? 20 * min(reach, 1000) : 0)
             return (error.period.lowerBound - reach...end).contains(time) ? reach : 0
         }.max() ?? 0
     }

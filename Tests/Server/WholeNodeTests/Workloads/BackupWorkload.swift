@@ -32,6 +32,8 @@ final class BackupWorkload: ClientWorkload {
     /// The shares of the budget that were lost with a node, by the end of the run.
     private var writtenOffTokens = 0
     private let keyFlag: String
+    /// When every node had sent its first backup.
+    private let firstUnixMilliseconds: Int64
 
     private static let budget = 1_000_000
     private static let key = Array(String(repeating: "5", count: 64).utf8)
@@ -51,6 +53,7 @@ final class BackupWorkload: ClientWorkload {
         cluster.scheduleBackups(
             "--every \(cluster.pick(["9s", "1h"])) --keep \(cluster.pick(["12s", "1h"])) "
                 + (keyFlag.isEmpty ? "--unencrypted" : keyFlag))
+        firstUnixMilliseconds = cluster.unixMilliseconds
     }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
@@ -120,16 +123,22 @@ final class BackupWorkload: ClientWorkload {
     // MARK: The audit
 
     func audit() {
-        if !cluster.hasStartedWithWrongClock { cluster.awaitBackup() }
+        if !cluster.guarantees.hasMisdatedBackups { cluster.awaitBackup() }
         auditWriteOffs()
         for node in cluster.nodes {
             cluster.expect(!node.hasLogged("of this node is damaged"), "node \(node.id) has a damaged backup")
         }
         let present = cluster.store.copy()
         for store in copies.suffix(1) + [present] {
-            let periods = cluster.restorablePeriods(in: store).filter { $0.upperBound < cluster.unixMilliseconds }
+            var periods = cluster.restorablePeriods(in: store).filter { $0.upperBound < cluster.unixMilliseconds }
+            // Such backups also offer the time before the first one.
+            if cluster.guarantees.hasMisdatedBackups {
+                periods = periods.filter { $0.upperBound >= firstUnixMilliseconds }
+                    .map { $0.clamped(to: firstUnixMilliseconds...$0.upperBound) }
+            }
             cluster.expect(
-                !periods.isEmpty || store !== present || cluster.hasStartedWithWrongClock, "the store offers no time")
+                !periods.isEmpty || store !== present || cluster.guarantees.hasMisdatedBackups,
+                "the store offers no time")
             guard let last = periods.last else { continue }
             let drops = dropMilliseconds.values.sorted().map {
                 $0 + cluster.unixMilliseconds - cluster.nowMilliseconds - 100
@@ -153,7 +162,7 @@ final class BackupWorkload: ClientWorkload {
     private func auditWriteOffs() {
         let node = cluster.members[0]
         writtenOffTokens = Int(cluster.ask(node, "QUOTAGET backed-up DETAILS")["written-off"]?.integer ?? 0)
-        guard writtenOffTokens > 0, !cluster.hasStartedWithWrongClock else { return }
+        guard writtenOffTokens > 0, !cluster.guarantees.hasMisdatedBackups else { return }
         cluster.pass(milliseconds: 5000)
         cluster.awaitBackup()
         let target = cluster.addSpareNode(mounting: cluster.store.copy())
@@ -165,7 +174,7 @@ final class BackupWorkload: ClientWorkload {
 
     private func compare(_ target: SimulatedNode, with report: JSONValue, at time: Int64) {
         let reported = Self.slackMilliseconds + (report["uncertainty-ms"]?.int64 ?? 0)
-        let slack = reported + cluster.guarantees.unreportedClockErrorMilliseconds(at: time)
+        let slack = reported + cluster.guarantees.unreportedClockErrorMilliseconds(at: time, hasStrongKeys: true)
         let lacking = (report["lacks"]?.listItems ?? []).map { Int($0["node-id"]?.int64 ?? 0) }
         /// The writes that the restore must have, unless `excuse` has a reason.
         func isDue(_ write: Write) -> Bool {
