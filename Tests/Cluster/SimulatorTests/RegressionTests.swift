@@ -58,7 +58,8 @@ import A2NodeState
             let target = Tunnels.targetOffset + (try desk.takeDial())
             let numbers = [desk.accept(), desk.accept()]
             for (number, helper): (Int, UInt8) in zip(numbers, [3, 4]) {
-                var greeting = DirectGreeting(clusterID: Desk.clusterID, sender: helper, incarnation: 33, receiver: 1)
+                var greeting = DirectGreeting(
+                    clusterID: try #require(Desk.clusterID), sender: helper, incarnation: 33, receiver: 1)
                 greeting.destination = 2
                 let request = Tunnels.Request(target: target, helper: helper, destination: 2)
                 desk.network.enterTunnel(request, after: greeting, try #require(desk.network.link(number)))

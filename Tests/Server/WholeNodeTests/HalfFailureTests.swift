@@ -60,6 +60,21 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("An owner with a hung disk makes way, also if the third voter needs entries from that disk") func hungOwner()
+    {
+        simulate(Layout(hasKeyspace: true, hasSmallLimits: true)) { cluster in
+            cluster.ask(cluster[1], "A2.KEYSPACE OWNER s 1")
+            cluster.stop(cluster[3])
+            for number in 0..<10 { cluster.ask(cluster[1], "SET s:\(number) \(String(repeating: "x", count: 5000))") }
+            cluster[1].machine.stalledPath = "/"
+            cluster.client(2).call("SET s:k stuck")
+            cluster.start(cluster[3])
+            cluster.wait(milliseconds: Guarantees.takeoverMilliseconds) {
+                cluster.client(2).call("SET s:k v").errorText
+            }
+        }
+    }
+
     @Test("Stuck disks everywhere demote no node") func allDisks() {
         simulate(Layout(fsync: "everysec")) { cluster in
             for node in cluster.nodes { cluster.ask(node, "INCR count") }

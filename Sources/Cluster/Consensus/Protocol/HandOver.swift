@@ -65,6 +65,8 @@ final class HandOver {
 
     var isActive: Bool { if case .idle = state { false } else { true } }
 
+    var isOverdue: Bool { if case .draining(_, let until) = state { context.now >= until } else { false } }
+
     func tick() {
         traffic.tick(context)
         switch state {
@@ -73,8 +75,8 @@ final class HandOver {
                 let target = target()
             else { return }
             begin(to: target)
-        case .draining(_, let until):
-            guard context.now >= until else { return }
+        case .draining:
+            guard isOverdue else { return }
             probe("a hand-over times out")
             state = .idle(untilMilliseconds: context.now + context.settings.quorumLossMilliseconds)
             context.warn(log.keyspace, "a hand-over timed out, so this node stays the owner. Check the other voters")

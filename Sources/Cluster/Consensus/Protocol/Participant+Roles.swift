@@ -6,7 +6,7 @@ extension Participant {
 
     /// Asking first keeps a voter that is merely cut off from deposing a working owner.
     private func askForSupport() {
-        guard log.isVoter, isReady else { return }
+        guard log.isVoter, isReady, !log.isDiskStalled else { return }
         role = .probing(supporters: [], highest: log.promised)
         postponeElection()
         noteSupport(of: log.id, promised: log.promised)
@@ -68,7 +68,8 @@ extension Participant {
     func stepDown(because reason: String) {
         if tenure != nil {
             context.warn(
-                log.keyspace, "this node is no longer the owner: \(reason). If this repeats, check the network")
+                log.keyspace,
+                "this node is no longer the owner: \(reason). If this repeats, check the network and the disk")
         }
         endTenure()
     }
@@ -164,6 +165,12 @@ extension Participant {
             if !tenure.isIdle, tenure.ownership.hasLostQuorum {
                 probe("an owner loses its quorum")
                 stepDown(because: "too few voters have answered")
+                break
+            }
+            // A voter that lags may need entries from this disk. The heartbeats would keep the others from electing.
+            if log.isDiskStalled, tenure.handOver.isOverdue {
+                probe("an owner with a hung disk cannot hand over")
+                stepDown(because: "its disk hangs, and a hand-over has timed out")
                 break
             }
             tenure.tick(mayRest: feed.isServing && !hasLocalWork && !context.isRetiring)

@@ -266,7 +266,7 @@ final class SimulatedCluster {
             note("[\(node.id)] \(line.dropLast())")
             node.log.append(line)
             followVoters(inLogLine: line)
-            if ["the disk is full", "open files"].contains(where: line.contains), line.hasPrefix("<3>") {
+            if line.contains("are refused and replication to this node is paused") {
                 guarantees.noteOnset(ofOutageOf: node.id, at: nowMilliseconds)
             }
             expect(
