@@ -49,7 +49,10 @@ extension SimulatedCluster {
             let start = nowMilliseconds
             let error = client(node.id).call("A2.KEYSPACE OWNER s \(node.id)").errorText
             if let error {
-                let isVoter = guarantees.placements.last?.voters.contains(node.id) == true
+                // While votes may move, the placement lists every member.
+                let isVoter =
+                    guarantees.placements.last.map { $0.voters.count == $0.voterCount && $0.voters.contains(node.id) }
+                    ?? false
                 return !isVoter && error.contains("voter") ? nil : error
             }
             wait(milliseconds: 5000) {
