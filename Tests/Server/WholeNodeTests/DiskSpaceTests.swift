@@ -20,6 +20,23 @@ import Testing
         }
     }
 
+    @Test("A node serves reads although its disk fills during a burst of compressed frames") func compressedBurst() {
+        simulate(Layout(regions: [1, 1], hasSmallLimits: true)) { cluster in
+            cluster.expectedErrors += ["No space left", "the disk is full"]
+            let keys = (0..<100).map { "key:\($0)" }
+            // The frames collect in the socket.
+            cluster.pause(cluster[1]) {
+                for key in keys { cluster.ask(cluster[2], "SET \(key) \(String(repeating: "x", count: 10_000))") }
+                cluster[1].machine.disk.capacityBytes = cluster[1].machine.disk.usedBytes
+            }
+            cluster.pass(milliseconds: 1000)
+            let reply = cluster.client(1).run([["EXISTS"] + keys])[0]
+            cluster.expect(!reply.isError, "a read gets \(reply.leaves)")
+            cluster[1].machine.disk.capacityBytes = .max
+            cluster.awaitEqualData()
+        }
+    }
+
     @Test("A restore that has no room beside the old state says so, and changes nothing") func restore() {
         simulate(Layout(regions: [1])) { cluster in
             let node = cluster[1]

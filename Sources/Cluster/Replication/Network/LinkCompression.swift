@@ -94,4 +94,6 @@ final class LinkCompression {
         else { return nil }
         return message
     }
+
+    var lastExpandedBytes: Int { expanded.count }
 }

@@ -60,6 +60,11 @@ final class PeerLink {
     var heardMilliseconds: Int64
     /// Since then, this node has stopped reading the link to let its own log catch up.
     var wasPausedForLog = false
+    /// What the compressed messages of the last delivery have expanded to.
+    var expandedBytes = 0
+    /// The host checks only between deliveries whether the log is behind. One read can expand to more than the backlog
+    /// holds, and the peer thread would then wait for a full disk with a partition locked.
+    var hasExpandedEnough: Bool { expandedBytes >= workLimit(1 << 20, small: 16 << 10) }
     /// The version of the member table last sent to the peer.
     private var tableTold: UInt64 = 0
     /// The rows of a table whose last message has not arrived.

@@ -283,17 +283,23 @@ extension PeerNetwork {
     /// The size of the unsent answers to the peer's requests. While it is too large, the link is not read.
     public func waitingByteCount(link number: Int) -> Int { link(number)?.waitingByteCount ?? 0 }
 
+    /// Whether `receive` has left whole messages. The host calls it again before it reads more.
+    public func hasWaitingInput(link number: Int) -> Bool {
+        link(number).map { !$0.isClosing && $0.hasExpandedEnough } ?? false
+    }
+
     /// The bytes to send on a link; nil if the link is gone.
     public func output(link number: Int) -> UnsafeMutablePointer<ByteBuffer>? { link(number)?.outgoing }
 
     // MARK: messages
 
-    /// Handles the received messages, and leaves an incomplete one in `bytes`.
+    /// Handles the received messages, and leaves an incomplete one in `bytes`. See also `hasWaitingInput`.
     public func receive(link number: Int, _ bytes: inout ByteBuffer, _ now: Moment) {
         guard let link = link(number), !link.isClosing else { return bytes.removeAll() }
         setStreamClock(now)
         if link.peerReplica == nil { hasNews = true }
         noteLife(of: link, now)
+        link.expandedBytes = 0
         guard let sealed = link.sealed else { return takeMessages(&bytes, link, now) }
         open(link, sealed: sealed, bytes: &bytes, now: now)
         do { try sealed.open(&bytes) } catch { return fail(link, "\(error)") }
@@ -302,6 +308,7 @@ extension PeerNetwork {
 
     private func takeMessages(_ bytes: inout ByteBuffer, _ link: PeerLink, _ now: Moment) {
         while !link.isClosing {
+            if link.hasExpandedEnough { return }
             let limit =
                 link.peerReplica == nil ? MessageEnvelope.bytesMaxBeforeHandshake : MessageEnvelope.wholeBytesMax
             do {
@@ -345,6 +352,7 @@ extension PeerNetwork {
         switch message {
         case .compressed(let body):
             guard let inner = compression.expand(body) else { return fail(link, "a malformed compressed message") }
+            link.expandedBytes += compression.lastExpandedBytes
             unwrap(inner, latest: .zero, link, now)
         case .piece(let channel, let piece): take(piece, of: link.channel(channel), link, now)
         default: take(believed(message, latest: latest, link, now), link, now)

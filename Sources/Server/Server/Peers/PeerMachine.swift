@@ -19,6 +19,8 @@ protocol PeerMachine: ~Copyable {
     func encrypted(link: Int, binding: [UInt8])
     /// Consumes whole messages and leaves the rest.
     mutating func receive(link: Int, _ bytes: inout ByteBuffer, _ now: Moment)
+    /// The last `receive` has left whole messages, and is to be called again before the link is read.
+    func hasWaitingInput(link: Int) -> Bool
     mutating func closed(link: Int, reason: String, _ now: Moment)
     mutating func request(_ request: PeerRequest, _ now: Moment)
     /// `deliver` is called exactly once, with whether the request's goal was reached in time.
@@ -64,6 +66,7 @@ extension PeerMachine where Self: ~Copyable {
     func deliveryDelayMilliseconds(link: Int) -> Int { 0 }
     func noteSent(link: Int, byteCount: Int, _ now: Moment) {}
     func notePausedForLog(link: Int) {}
+    func hasWaitingInput(link: Int) -> Bool { false }
     func wouldWaitForDisk(link: Int) -> Bool { false }
     func waitingByteCount(link: Int) -> Int { output(link: link)?.pointee.count ?? 0 }
     var hasAllOwnWrites: Bool { true }

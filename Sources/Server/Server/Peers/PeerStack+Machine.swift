@@ -26,6 +26,7 @@ extension PeerStack: PeerMachine where Locking == PartitionLocks {
     func noteSent(link: Int, byteCount: Int, _ now: Moment) { network.noteSent(link: link, byteCount: byteCount, now) }
     func notePausedForLog(link: Int) { network.notePausedForLog(link: link) }
     func wouldWaitForDisk(link: Int) -> Bool { network.wouldWaitForDisk(link: link) }
+    func hasWaitingInput(link: Int) -> Bool { network.hasWaitingInput(link: link) }
     func waitingByteCount(link: Int) -> Int { network.waitingByteCount(link: link) }
     func isProved(link: Int) -> Bool { network.isProved(link: link) }
     func deliveryDelayMilliseconds(link: Int) -> Int { network.deliveryDelayMilliseconds(link: link) }

@@ -52,12 +52,17 @@ extension PeerThread where Machine: ~Copyable {
             shakeHands(socket)
             socket.mayHaveInput = socket.handshake == nil
         }
+        if machine.hasWaitingInput(link: socket.link) {
+            if !socket.isPaused { deliver(socket) }
+            return
+        }
         let delay = machine.deliveryDelayMilliseconds(link: socket.link)
         let count = socket.receive(delayMilliseconds: delay, nowMilliseconds: now.monotonicMilliseconds)
         control.inputBytes.add(UInt64(count), ordering: .relaxed)
         if count >= Self.bulkBytesMin { hasReceivedBulk = true }
         if count > 0 { deliver(socket) }
-        if let reason = socket.endReason, socket.delayed.isEmpty, socket.isOpen { finish(socket, reason) }
+        guard let reason = socket.endReason, !machine.hasWaitingInput(link: socket.link) else { return }
+        if socket.delayed.isEmpty, socket.isOpen { finish(socket, reason) }
     }
 
     private func deliver(_ socket: PeerSocket) {
