@@ -60,7 +60,7 @@ final class PeerLink {
     var heardMilliseconds: Int64
     /// Since then, this node has stopped reading the link to let its own log catch up.
     var wasPausedForLog = false
-    /// What the compressed messages of the last delivery have expanded to.
+    /// The decompressed size of the messages in the last delivery.
     var expandedBytes = 0
     /// The host checks only between deliveries whether the log is behind. One read can expand to more than the backlog
     /// holds, and the peer thread would then wait for a full disk with a partition locked.
