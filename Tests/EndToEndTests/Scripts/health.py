@@ -439,8 +439,11 @@ def report():
         node.call(f"SET k {secrets[4]}"), node.call(f"ACL SETUSER u on >{secrets[3]}"), node.call(secrets[4]), node.call(f"CONFIG {secrets[4]}")
         for _ in range(30):
             node.call("EVAL", "local value = redis.call('GET', 'k') redis.log(3, value) return {err = value .. ' x'}", 1, "k")
+        # Otherwise the polling would push these commands out of the slow log.
+        node.call("CONFIG SET slowlog-log-slower-than -1")
     until(lambda: "commands-failing" in str(findings(first)))
     for node in first, second:
+        node.call("CONFIG SET slowlog-log-slower-than 0")
         assert node.call(f"CONFIG SET requirepass {secrets[0]}") == b"OK"
     second.call("CONFIG SET maxclients 1"), third.kill()
     ended = a2(f"report :{third.port} :{first.port} -a {secrets[0]} -o report.tgz")
@@ -449,7 +452,8 @@ def report():
         files = {member.name.removeprefix("a2-report/"): archive.extractfile(member).read().decode() for member in archive}
     assert set(re.findall("missing from (.*?):", files["summary.txt"])) == {"node-3"}, files["summary.txt"]
     for folder in "1-node-1/", "2-node-2/":
-        assert "serving" in files[folder + "log.txt"] and " us EVAL " in files[folder + "slowlog.txt"]
+        assert "serving" in files[folder + "log.txt"], files[folder + "log.txt"]
+        assert " us EVAL " in files[folder + "slowlog.txt"], files[folder + "slowlog.txt"]
         assert "fsync" in files[folder + "settings.txt"] and "a2_healthy" in files[folder + "metrics.txt"]
         assert len(json.loads(files[folder + "peers.json"])) == 2 and "a2_tier_enabled" in files[folder + "info.txt"]
     for secret in secrets + open("certificates/localhost.key").read().splitlines():
