@@ -22,7 +22,7 @@ import Testing
 
     @Test("A node serves reads although its disk fills during a burst of compressed frames") func compressedBurst() {
         simulate(Layout(regions: [1, 1], hasSmallLimits: true)) { cluster in
-            cluster.expectedErrors += ["No space left", "the disk is full"]
+            cluster[1].allowedErrors.append((["No space left", "the disk is full"], .max))
             let keys = (0..<100).map { "key:\($0)" }
             // The frames collect in the socket.
             cluster.pause(cluster[1]) {

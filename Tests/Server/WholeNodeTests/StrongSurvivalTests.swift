@@ -50,7 +50,7 @@ extension SimulatedCluster {
     @Test("The time of an election counts for a TTL, also if only two clocks are left and one is behind")
     func lateEntry() {
         simulate(Layout(hasKeyspace: true, delayMicroseconds: 5000)) { cluster in
-            cluster.expectedErrors.append("clock")
+            cluster[3].allowedErrors.append((["this node's clock"], .max))
             cluster[3].machine.wallOffsetMilliseconds -= 45_000
             cluster.makeOwner(1)
             cluster.ask(cluster[2], "SET s:lock a PX 30000")

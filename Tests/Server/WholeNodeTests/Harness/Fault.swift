@@ -112,6 +112,7 @@ extension SimulatedCluster {
         let free = members.filter {
             $0.busyParts.isDisjoint(with: fault.parts) && (fault != .lose || $0.region == 0)
                 && (![.leave, .interruptedLeave, .expel].contains(fault) || isDispensable($0))
+                && (![.leave, .interruptedLeave, .leaveBesideJoiner].contains(fault) || !runsEndlessMigration($0))
         }
         guard !free.isEmpty else { return }
         let node = free.first { $0.id == wanted } ?? free[wanted % free.count]
@@ -218,6 +219,11 @@ extension SimulatedCluster {
     /// The region keeps its number of copies without the node, and a keyspace its three voters.
     private func isDispensable(_ node: SimulatedNode) -> Bool {
         neighbourCount(node) > (layout.copies ?? 1) && members.count > (layout.hasKeyspace || hasConversions ? 3 : 1)
+    }
+
+    /// A2.LEAVE is refused until the switch, and a full cache may never have room for the source's data.
+    private func runsEndlessMigration(_ node: SimulatedNode) -> Bool {
+        hasMigration && node.id == 1 && layout.evictionPolicy != nil
     }
 
     // MARK: Processes

@@ -174,7 +174,8 @@ final class BackupWorkload: ClientWorkload {
 
     private func compare(_ target: SimulatedNode, with report: JSONValue, at time: Int64) {
         let reported = Self.slackMilliseconds + (report["uncertainty-ms"]?.int64 ?? 0)
-        let slack = reported + cluster.guarantees.unreportedClockErrorMilliseconds(at: time, hasStrongKeys: true)
+        let hasKeyspace = cluster.layout.hasKeyspace
+        let slack = reported + cluster.guarantees.unreportedClockErrorMilliseconds(at: time, hasStrongKeys: hasKeyspace)
         let lacking = (report["lacks"]?.listItems ?? []).map { Int($0["node-id"]?.int64 ?? 0) }
         /// The writes that the restore must have, unless `excuse` has a reason.
         func isDue(_ write: Write) -> Bool {
