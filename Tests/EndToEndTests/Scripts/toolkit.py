@@ -101,6 +101,14 @@ def metrics_port():
         assert response.read() and response.status == status, path
 
 
+def bound_address():
+    """A node that does not listen on 127.0.0.1 can invite another."""
+    eu = machine("eu")
+    eu.environment["A2_BIND"] = "127.0.0.2"
+    eu("a2 cluster init --region eu --address 127.0.0.2")
+    assert eu("a2 cluster add us --quiet").startswith("a2 cluster join 127.0.0.2:")
+
+
 def plain_ports():
     """The written file keeps an explicit choice, and has no port that takes passwords in plain text without one."""
     eu = machine("eu")

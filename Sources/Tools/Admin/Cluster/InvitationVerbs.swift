@@ -133,7 +133,7 @@ private struct InvitingNode {
             throw ToolFailure(ExitStatus.configuration, error.description)
         }
         if let option = settings.missingForInvitations { throw Self.notSetUp("no \(option.name) in \(file.path)") }
-        var local = Endpoint(port: UInt16(settings.integer(.tlsPort)))
+        var local = Endpoint(host: try settings.localHost, port: UInt16(settings.integer(.tlsPort)))
         local.scheme = .encrypted
         local.password = try Files.firstLine(of: settings.text(.passwordFile))
         local.security = ClientSecurity.Settings(

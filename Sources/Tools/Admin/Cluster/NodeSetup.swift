@@ -204,12 +204,10 @@ struct NodeSetup {
             newFiles.append(NewFile(path: path("node.key"), text: server.key, isSecret: true))
             newFiles.append(NewFile(path: path("node.crt"), text: server.certificates, isSecret: false))
         } catch { throw ToolFailure.refused(error.description) }
-        let text = configuration(localHost: servesLoopback ? "127.0.0.1" : advertised)
+        let text = configuration(localHost: try settings.localHost)
         newFiles.append(NewFile(path: configurationPath, text: text, isSecret: false))
         try install(newFiles)
     }
-
-    private var servesLoopback: Bool { settings.list(.bind).contains { ["*", "0.0.0.0", "127.0.0.1"].contains($0) } }
 
     private struct NewFile {
         let path: String
@@ -270,5 +268,15 @@ struct NodeSetup {
                 .authority: root.certificate.text, .issuer: try Issuer(below: root).pem, .nodeKeys: keys.text,
             ]
         } catch { throw .refused(error.description) }
+    }
+}
+
+extension Settings {
+    /// Where a tool on the node's own machine reaches it. The node's certificate has this name.
+    var localHost: String {
+        get throws {
+            let servesLoopback = list(.bind).contains { ["*", "0.0.0.0", "127.0.0.1"].contains($0) }
+            return servesLoopback ? "127.0.0.1" : try Endpoint(uri: text(.advertise)).host
+        }
     }
 }
