@@ -33,19 +33,19 @@ import Testing
         #expect(refusal.hasPrefix("MISCONF "), "after \(taken): \(refusal)\n\(server.process.output)")
         #expect(taken > 0)
         let other = try server.connect()
-        #expect(try other.call("PING").string == "PONG")
+        #expect(try other.call("PING").string?.hasPrefix("MISCONF ") == true)
         #expect(try other.call("GET", "before").string == "1")
         #expect(try other.call("APPEND", "before", "2").isError)
         #expect(try other.call("DEL", "large:0") == .integer(1))
         #expect(try other.call("GET", "before").string == "1")
         #expect(server.process.output.contains("the disk is full"))
-        #expect(try other.call("A2.READY").string?.hasPrefix("MISCONF ") == true)
+        #expect(try other.call("A2.READY") == .ok, "no other node could serve its clients")
 
         try FileManager.default.removeItem(atPath: full)
         let isTaken = poll(forSeconds: 40) { (try? other.call("SET", "after", "1")) == .ok }
         #expect(isTaken, "\(server.process.output)")
         #expect(server.process.output.contains("disk space is available again"))
-        #expect(try other.call("A2.READY") == .ok)
+        #expect(try other.call("PING").string == "PONG")
 
         // Nothing of it is lost, and nothing that was refused is there.
         _ = try other.call("WAITAOF", "1", "0", "5000")
@@ -151,7 +151,7 @@ import Testing
         peer.end(SIGKILL)
     }
 
-    @Test("A node that stops reading a peer because its own log is behind says so, and catches up later")
+    @Test("A node that stops reading a peer because its disk is full says so, and catches up later")
     func logBehind() throws {
         let directory = try TemporaryDirectory()
         let peerDirectory = try TemporaryDirectory()
@@ -171,7 +171,9 @@ import Testing
         let writer = try peer.connect()
         let value = [UInt8](repeating: 120, count: 100_000)
         for key in 0..<100 { #expect(try writer.call(bytes: [bytes("SET"), bytes("key:\(key)"), value]) == .ok) }
-        #expect(poll(forSeconds: 60) { server.process.output.contains("because its log is behind") })
+        #expect(poll(forSeconds: 60) { peer.process.output.contains("is stalled") })
+        #expect(server.process.output.contains("replication to this node is paused"))
+        #expect(try client.call("PING").string?.hasPrefix("MISCONF ") == true)
 
         try FileManager.default.removeItem(atPath: full)
         #expect(try poll(forSeconds: 60) { try client.call("DBSIZE") == .integer(101) }, "\(server.process.output)")

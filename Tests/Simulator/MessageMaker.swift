@@ -168,12 +168,7 @@ public struct MessageMaker {
                 switch kind {
                 case .hello: .hello(try hello())
                 case .challenge: .challenge(try challenge())
-                case .interest:
-                    .interest(
-                        list {
-                            InterestChange(
-                                Topic(Topic.Kind.allCases[$0.random.below(4)], $0.bytes()), begins: $0.flag())
-                        })
+                case .interest: .interest(list { $0.interestChange() })
                 case .publish: .publish(channel: Topic(flag() ? .channel : .shardChannel, bytes()), payload: view)
                 case .reads: .reads(view)
                 case .health: .health(view)
@@ -182,6 +177,7 @@ public struct MessageMaker {
                 case .consent: .consent
                 case .direct: .direct(directGreeting())
                 case .runs: .runs(runStatement())
+                case .fitness: .fitness(fitnessReport(), unixMilliseconds: Int64(truncatingIfNeeded: number()))
                 case .introduction: .introduction(try introduction())
                 case .greeting: .greeting(version: UInt8(random.below(4)), nonce: wide())
                 case .proof: .proof(proof)
@@ -318,6 +314,20 @@ extension MessageMaker {
         var greeting = DirectGreeting(clusterID: ClusterID(&random), sender: 1, incarnation: wide(), receiver: 2)
         if flag() { greeting.run = number() }
         return greeting
+    }
+
+    fileprivate mutating func interestChange() -> InterestChange {
+        InterestChange(Topic(Topic.Kind.allCases[random.below(4)], bytes()), begins: flag())
+    }
+
+    fileprivate mutating func fitnessReport() -> FitnessReport {
+        let ends = (0..<2).map { _ in
+            Fitness(Fitness.Impairment.allCases[random.below(5)], lagMilliseconds: Int64(clamping: number()))
+        }
+        var report = FitnessReport(own: ends[0], echo: ends[1])
+        report.seesLoss = flag()
+        report.hasCleanLink = flag()
+        return report
     }
 
     fileprivate mutating func runStatement() -> RunStatement {

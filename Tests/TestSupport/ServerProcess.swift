@@ -103,8 +103,10 @@ public final class ServerProcess {
             if !process.isRunning { return true }
             guard let client = try? RESPClient(port: port, timeoutSeconds: 2) else { return false }
             guard let reply = try? client.call("PING") else { return false }
-            // A server that wants a password is up too, and so is one that waits for its peers.
-            let isRefused = ["NOAUTH", "LOADING"].contains { reply.string?.hasPrefix($0) == true }
+            // A server that wants a password is up too, and so is one that waits for its peers or rejects writes.
+            let isRefused = ["NOAUTH", "LOADING", "READONLY", "MISCONF"].contains {
+                reply.string?.hasPrefix($0) == true
+            }
             return reply == .simple(Array("PONG".utf8)) || isRefused
         }
         guard isAnswering, process.isRunning else {

@@ -9,8 +9,8 @@
 /// A suspicion carries the suspect's incarnation number, and the suspect refutes it by raising that number. Reports
 /// about a lower incarnation are stale and ignored.
 ///
-/// A node reports on itself only to say that its disk is stuck (suspect) or that it stops (dead). Release 0.10 ignores
-/// such reports.
+/// A node reports on itself only to say that it is stalled (suspect) or that it stops (dead). Release 0.10 ignores such
+/// reports.
 import A2Base
 import A2PeerWire
 
@@ -40,6 +40,9 @@ public enum PeerCondition: UInt8, Sendable, CaseIterable {
     }
 }
 
+/// Why a node leaves its work to its peers.
+public enum StallCause: Sendable { case stuckDisk, packetLoss }
+
 public enum DetectorEvent: Equatable, Sendable {
     /// Ask the helper whether it hears `about`.
     case probe(helper: Replica, sequence: UInt64, about: Replica)
@@ -61,8 +64,9 @@ public struct FailureDetector: Sendable {
     private var lastTickMilliseconds: Int64?
     private var hasRefuted = false
     private var disk = DiskProgress()
-    /// This node's own disk is stuck, or was a moment ago, and a peer can do its work.
-    public private(set) var isStalled = false
+    private var lossProbation = Probation()
+    /// Set while this node has such a fault, or had it a moment ago, and a peer can do its work.
+    public private(set) var stall: StallCause?
 
     private struct OutstandingProbe: Sendable {
         var sequence: UInt64
@@ -116,6 +120,9 @@ public struct FailureDetector: Sendable {
     }
 
     public mutating func noteLog(stepCount: UInt64) { disk.stepCount = stepCount }
+
+    /// This node's links lose packets, while those between its neighbours do not.
+    public mutating func noteOwnLoss(_ now: Moment) { lossProbation.extend(now.monotonicMilliseconds) }
 
     public mutating func measured(roundTripMilliseconds: Int64, with replica: Replica) {
         guard let index = index(of: replica) else { return }
@@ -218,19 +225,19 @@ public struct FailureDetector: Sendable {
     }
 
     /// Missing answers count only against a minority, since they may be this node's fault, or all nodes may be
-    /// overloaded. A stuck disk counts whenever any node works.
+    /// overloaded. A peer's own report counts whenever any node works.
     private mutating func judgeProgress(elapsedMilliseconds: Int64, _ present: Int64) {
         disk.idleMilliseconds += elapsedMilliseconds
         let heard = peers.indices.filter { peers[$0].isHeard(present, timing) && peers[$0].condition != .stopped }
         for index in heard { peers[index].progress.noteHeard(milliseconds: elapsedMilliseconds) }
         let stuck = heard.filter { peers[$0].isStuck(present) }
         let workingCount = heard.count - stuck.count + (disk.isStuck ? 0 : 1)
-        for index in stuck where workingCount >= (peers[index].progress.hasStuckDisk(present) ? 1 : stuck.count) {
+        for index in stuck where workingCount >= (peers[index].progress.reportsStall(present) ? 1 : stuck.count) {
             peers[index].progress.probation.extend(present)
         }
         // A node whose log is full stops reading its links, and so no longer hears the peers that work.
-        if disk.isStuck, workingCount > 0 || isStalled && heard.isEmpty { disk.probation.extend(present) }
-        isStalled = disk.probation.isActive(present)
+        if disk.isStuck, workingCount > 0 || stall == .stuckDisk && heard.isEmpty { disk.probation.extend(present) }
+        stall = disk.probation.isActive(present) ? .stuckDisk : lossProbation.isActive(present) ? .packetLoss : nil
     }
 
     /// A pause of this process does not count as silence of its peers.

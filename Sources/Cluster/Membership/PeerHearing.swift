@@ -88,7 +88,7 @@ struct PeerHearing: Sendable {
     }
 
     mutating func learn(own health: PeerHealth, _ present: Int64) {
-        if health == .suspect { progress.noteStuckDisk(present) }
+        if health == .suspect { progress.noteReport(present) }
         if health == .dead { stoppedAtMilliseconds = present }
     }
 

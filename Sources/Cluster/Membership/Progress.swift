@@ -1,7 +1,7 @@
 /// Whether a node that is running also gets its work done. All times are milliseconds of the monotonic clock.
 ///
-/// A node is *stuck* while its log makes no progress, which it reports itself, or while it is heard but acknowledges
-/// nothing. The failure detector calls it *stalled* only if other nodes do better, and then for a time of `Probation`.
+/// A node is *stuck* while its log makes no progress or its links lose packets, which it reports itself, or while it is
+/// heard but acknowledges nothing. The failure detector calls it *stalled* only if other nodes do better, and then for a time of `Probation`.
 
 /// How long a node may take to answer, or its disk to finish one step.
 let stuckMillisecondsMin: Int64 = 2000
@@ -31,9 +31,9 @@ struct PeerProgress: Sendable {
     var probation = Probation()
     /// For how long the peer has been heard since a heartbeat that it has not answered; nil if there is none.
     private var unansweredMilliseconds: Int64?
-    private var stuckDiskUntilMilliseconds = Int64.min
+    private var reportedUntilMilliseconds = Int64.min
 
-    /// A node repeats the report of its stuck disk twice a second.
+    /// A node repeats the report of its stall twice a second.
     private static let reportMillisecondsMax: Int64 = 1500
 
     mutating func expectAnswer() { unansweredMilliseconds = unansweredMilliseconds ?? 0 }
@@ -42,12 +42,12 @@ struct PeerProgress: Sendable {
 
     mutating func noteHeard(milliseconds: Int64) { unansweredMilliseconds? += milliseconds }
 
-    mutating func noteStuckDisk(_ present: Int64) { stuckDiskUntilMilliseconds = present + Self.reportMillisecondsMax }
+    mutating func noteReport(_ present: Int64) { reportedUntilMilliseconds = present + Self.reportMillisecondsMax }
 
-    func hasStuckDisk(_ present: Int64) -> Bool { present < stuckDiskUntilMilliseconds }
+    func reportsStall(_ present: Int64) -> Bool { present < reportedUntilMilliseconds }
 
     func isStuck(_ present: Int64, roundTrip: RoundTrip) -> Bool {
-        hasStuckDisk(present)
+        reportsStall(present)
             || (unansweredMilliseconds ?? 0) > stuckMillisecondsMin + min(roundTrip.milliseconds, stuckMillisecondsMin)
     }
 }

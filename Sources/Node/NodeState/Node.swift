@@ -77,23 +77,6 @@ public final class Node: Sendable {
         return cluster.withLock { $0.obstacle.isEmpty ? nil : "LOADING this node is not ready: \($0.obstacle)" }
     }
 
-    /// Why the node has not yet loaded, joined and caught up, as an error reply. Later trouble is only a finding.
-    public var startupObstacle: String? {
-        if isLoading { return waitingText ?? CommandError.loading.text.text }
-        if let gate = self[gate: .recovery] ?? self[gate: .starting] { return gate.text }
-        if cluster.keyspaces.contents.catalog.entries.contains(where: { $0.isOpen && $0.isRestored }),
-            memberNodes == [id]
-        {
-            return "LOADING This node is recovering the strong keyspaces of its snapshot; see A2.KEYSPACE LIST"
-        }
-        let report = cluster.withLock { $0 }
-        if cluster.holdings.isSpread, !report.hasServedPlan, !report.isDraining {
-            return "LOADING This node is taking its partitions; see A2.PLACEMENT"
-        }
-        guard report.freshness == .behindSinceStart, !report.peers.isEmpty else { return keyspaceObstacle }
-        return "LOADING This node is catching up with the writes that it has missed; see A2.PEERS"
-    }
-
     /// Without --name and --node-id it follows the node id, which the cluster assigns.
     public var name: String {
         let known = cluster.withLock { $0.name }
@@ -132,6 +115,9 @@ public final class Node: Sendable {
     public var systemGate: WriteGate? { gate(before: .following) }
     /// The same without the disk's reason.
     public var writeGate: WriteGate? { gate(before: .disk) }
+
+    /// The first reason that concerns this node alone. All nodes can have a full disk or a wrong clock at once.
+    var ownGate: WriteGate? { gates.withLock { $0.first(except: [.clock, .disk, .following]) } }
 
     private func gate(before reason: WriteGate.Reason) -> WriteGate? {
         gates.withLock { $0.first.flatMap { $0.reason < reason ? $0.gate : nil } }

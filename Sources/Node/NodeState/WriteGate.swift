@@ -35,6 +35,8 @@ struct WriteGates: Sendable {
 
     var first: (reason: WriteGate.Reason, gate: WriteGate)? { closed.first }
 
+    func first(except reasons: [WriteGate.Reason]) -> WriteGate? { closed.first { !reasons.contains($0.reason) }?.gate }
+
     subscript(reason: WriteGate.Reason) -> WriteGate? {
         get { closed.first { $0.reason == reason }?.gate }
         set {

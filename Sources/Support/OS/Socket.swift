@@ -156,6 +156,17 @@ public enum Socket {
         simulated?.pendingError(socket) ?? a2_socket_error(socket)
     }
 
+    public typealias SendCounters = (sentSegments: UInt32, resentSegments: UInt32, acknowledgedBytes: UInt64)
+
+    /// Nil unless the socket is a TCP connection.
+    public static func sendCounters(_ socket: Int32) -> SendCounters? {
+        if let simulated { return simulated.sendCounters(socket) }
+        var sent: UInt32 = 0
+        var resent: UInt32 = 0
+        var acknowledged: UInt64 = 0
+        return a2_tcp_counters(socket, &sent, &resent, &acknowledged) == 0 ? (sent, resent, acknowledged) : nil
+    }
+
     /// "ip:port", IPv6 in brackets, or "/path:0", as CLIENT LIST prints it; empty when the socket has none.
     public static func peerAddress(_ socket: Int32) -> String {
         simulated?.address(of: socket, isLocal: false) ?? addressText { a2_peer_address(socket, $0, $1) }

@@ -46,6 +46,7 @@ public protocol SystemCalls: AnyObject {
     func send(_ socket: Int32, parts: [UnsafeRawBufferPointer]) -> Int
     func shutdown(_ socket: Int32, includesInput: Bool) -> Int32
     func pendingError(_ socket: Int32) -> Int32
+    func sendCounters(_ socket: Int32) -> Socket.SendCounters?
     func address(of socket: Int32, isLocal: Bool) -> String
 
     func open(_ path: String, for opening: RawFile.Opening) -> Int32

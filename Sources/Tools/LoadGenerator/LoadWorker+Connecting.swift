@@ -53,7 +53,7 @@ extension LoadWorker {
         }
         var prologue = target.prologue
         // The handshake is over before the first request is timed.
-        if connections[index].tls != nil, prologue.replies == 0 { prologue = (Array("PING\r\n".utf8), 1) }
+        if connections[index].tls != nil, prologue.replies == 0 { prologue = (Array("ECHO 1\r\n".utf8), 1) }
         connections[index].database = target.endpoint.database
         connections[index].prologueLeft = prologue.replies
         connections[index].state = .greeting

@@ -175,7 +175,7 @@ def revocation():
     first.call("A2.LINK 2 BLOCK")
     for line in "ACL DELUSER u0 u1", "ACL SETUSER u1 on >other +@all", "FLUSHALL", "A2.LINK 2 UP":
         first.call(line)
-    assert deleted.read() == remade.read() == "closed" and kept("PING") == b"PONG"
+    assert deleted.read() == remade.read() == "closed" and kept("ECHO in") == b"in"
     users = first.call("ACL LIST")
     until(lambda: second.call("ACL LIST") == users)
     until(lambda: second.call("SET synced 1") == b"OK")

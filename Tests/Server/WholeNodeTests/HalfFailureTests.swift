@@ -7,8 +7,8 @@ import Testing
 
 extension SimulatedCluster {
     /// Runs `body` while clients write to many partitions through these nodes. Returns the time from the start to the
-    /// end of the last call that failed or took a second.
-    fileprivate func outageMilliseconds(at ids: [Int], _ body: () -> Void) -> Int64 {
+    /// end of the last call that failed or was slow.
+    fileprivate func outageMilliseconds(at ids: [Int], slowMilliseconds: Int64 = 1000, _ body: () -> Void) -> Int64 {
         let start = nowMilliseconds
         var end = start
         var isRunning = true
@@ -19,7 +19,7 @@ extension SimulatedCluster {
                     let sent = nowMilliseconds
                     let prefix = layout.hasKeyspace ? pick(["", Layout.strongPrefix]) : ""
                     let reply = client.call("INCR \(prefix)key:\(random(below: 50))")
-                    if reply.isError || nowMilliseconds - sent >= 1000 { end = nowMilliseconds }
+                    if reply.isError || nowMilliseconds - sent >= slowMilliseconds { end = nowMilliseconds }
                     pass(milliseconds: 40)
                 }
             }
@@ -46,17 +46,31 @@ extension SimulatedCluster {
         "A hung disk costs the other nodes' clients five seconds, and its node is not ready",
         arguments: [("local", "everysec"), ("local", "always"), ("quorum", "everysec"), ("reachable", "always")])
     func hungDisk(consistency: String, fsync: String) {
-        simulate(Layout(copies: 3, fsync: fsync, consistency: consistency, hasKeyspace: true)) { cluster in
+        let layout = Layout(
+            copies: 3, fsync: fsync, consistency: consistency, hasKeyspace: true, options: ["threads=2"])
+        simulate(layout) { cluster in
             cluster.expectRecovery(at: [1, 2]) {
                 cluster[3].machine.stalledPath = "/"
                 cluster.pass(milliseconds: 9000)
                 cluster.expect("A2.READY", at: 1, gives: "OK")
-                if fsync != "always" { cluster.expect("A2.READY", at: 3, gives: "ERR The disk") }
+                for _ in 0..<4 { cluster.expect("A2.READY", at: 3, gives: "ERR The disk") }
                 cluster[3].machine.stalledPath = nil
                 cluster.awaitReady([cluster[3]])
                 cluster.pass(milliseconds: 2000)
             }
             cluster.awaitAgreement()
+        }
+    }
+
+    @Test("A node answers new probes whichever loop hangs in a sync", arguments: [0, 1]) func hungLoop(loop: Int) {
+        simulate(Layout(options: ["threads=2"])) { cluster in
+            // New connections go to the loop that has fewer.
+            let writers = [cluster.client(3), cluster.client(3)]
+            for writer in writers { writer.call("INCR count") }
+            cluster[3].machine.stalledPath = "/"
+            cluster.concurrently { writers[loop].call("INCR count") }
+            cluster.pass(milliseconds: 4000)
+            for _ in 0..<4 { cluster.expect("A2.READY", at: 3, gives: "ERR The disk") }
         }
     }
 
@@ -72,6 +86,50 @@ extension SimulatedCluster {
             cluster.wait(milliseconds: Guarantees.takeoverMilliseconds) {
                 cluster.client(2).call("SET s:k v").errorText
             }
+        }
+    }
+
+    @Test(
+        "A node that loses packets is left out within five seconds, and is not ready",
+        arguments: ["local", "quorum", "reachable"])
+    func lossyNode(consistency: String) {
+        simulate(Layout(copies: 3, consistency: consistency, hasKeyspace: true)) { cluster in
+            cluster.ask(cluster[3], "A2.KEYSPACE OWNER s 3")
+            cluster.losingPackets(of: [cluster[3]]) {
+                let outage = cluster.outageMilliseconds(at: [1, 2], slowMilliseconds: 100) {
+                    cluster.pass(milliseconds: 20_000)
+                }
+                cluster.note("the outage took \(outage) ms")
+                cluster.expect(outage <= 5000, "the clients of healthy nodes suffer for \(outage) ms")
+                cluster.expect("A2.READY", at: 3, gives: "ERR This node loses packets")
+                for id in 1...2 { cluster.expect("A2.READY", at: id, gives: "OK") }
+            }
+            cluster.awaitReady(cluster.nodes)
+            cluster.awaitAgreement()
+        }
+    }
+
+    @Test("A network that loses packets everywhere, or on one link, demotes no node", arguments: [true, false])
+    func lossyNetwork(isEverywhere: Bool) {
+        simulate(Layout(copies: 2)) { cluster in
+            let paths =
+                isEverywhere ? cluster.nodes.flatMap { cluster.paths($0) } : cluster.paths(cluster[1], cluster[2])
+            for path in paths { path.lossPercent = 20 }
+            _ = cluster.outageMilliseconds(at: [1, 2, 3]) { cluster.pass(milliseconds: 30_000) }
+            for node in cluster.nodes { cluster.expect(!node.hasLogged("loses packets"), "node \(node.id) steps back") }
+        }
+    }
+
+    @Test("Two short interruptions are no packet loss") func interruptions() {
+        simulate(Layout(copies: 2)) { cluster in
+            _ = cluster.outageMilliseconds(at: [1, 2, 3]) {
+                for _ in 0..<2 {
+                    cluster.isolate(cluster[3]) { cluster.pass(milliseconds: 700) }
+                    cluster.pass(milliseconds: 700)
+                }
+                cluster.pass(milliseconds: 2000)
+            }
+            cluster.expect(!cluster[3].hasLogged("loses packets"), "node 3 steps back")
         }
     }
 

@@ -107,8 +107,10 @@ extension SimulatedCluster {
                 cluster.expect(
                     found.first?.code == .diskFull && !found.contains(where: \.code.isAboutLinks), "\(found)")
             }
-            let atPeer = cluster.awaitFindings([.linkDown])
-            cluster.expect(atPeer[0].nextStep.contains("disk-full"), "\(atPeer)")
+            let atPeer = cluster.findings(at: [1])
+            let others = atPeer.filter { ![.diskFull, .snapshotFailed].contains($0.code) }
+            cluster.expect(
+                atPeer.first?.code == .diskFull && others.allSatisfy { $0.nextStep.contains("disk-full") }, "\(atPeer)")
         }
     }
 

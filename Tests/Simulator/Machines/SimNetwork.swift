@@ -103,6 +103,7 @@ final class SimSocket: Pollable {
     private var hasPassedRate = false
     /// Sent, and not yet read by the peer.
     private var unreadBytes = 0
+    private(set) var counters: Socket.SendCounters = (0, 0, 0)
 
     private static let retransmissionMicroseconds = 100_000
 
@@ -209,7 +210,9 @@ final class SimSocket: Pollable {
             if due > scheduler.nowNanoseconds {
                 return scheduler.after(nanoseconds: due - scheduler.nowNanoseconds, deliver)
             }
+            if !hasPassedRate { counters.sentSegments += 1 }
             if isDropped(segment) {
+                counters.resentSegments += 1
                 let pause = Int64(scheduler.random.below(2 * Self.retransmissionMicroseconds)) * 1000
                 return scheduler.after(nanoseconds: pause, deliver)
             }
@@ -221,6 +224,7 @@ final class SimSocket: Pollable {
             }
             hasPassedRate = false
             outgoing.removeFirst()
+            if case .bytes(let bytes) = segment { counters.acknowledgedBytes += UInt64(bytes.count) }
             if case .connect = segment { reachListener() } else { peer?.take(segment) }
         }
         outgoing = []

@@ -293,6 +293,8 @@ public final class SimProcess: SystemCalls {
 
     public func pendingError(_ descriptor: Int32) -> Int32 { socket(descriptor)?.error ?? -EBADF }
 
+    public func sendCounters(_ descriptor: Int32) -> Socket.SendCounters? { socket(descriptor)?.counters }
+
     public func address(of descriptor: Int32, isLocal: Bool) -> String {
         if let listener = pollables[descriptor] as? SimListener { return listener.address.description }
         return socket(descriptor).map { isLocal ? $0.local : $0.remote }?.description ?? ""

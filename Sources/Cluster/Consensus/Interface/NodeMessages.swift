@@ -8,6 +8,8 @@ public struct ClusterMember: Equatable, Sendable {
     public var isLeaving: Bool
     /// The member has been dead or stalled for `replace-after`, while most of its region was running.
     public var isOverdue: Bool
+    /// Known only of this node: its links lose so many packets that it should own no keyspace.
+    public var losesPackets = false
 
     public init(node: UInt8, region: String, isLeaving: Bool = false, isOverdue: Bool = false) {
         self.isOverdue = isOverdue
@@ -150,8 +152,8 @@ public struct KeyspaceStatus: Equatable, Sendable {
     public var damage: String?
     /// The right under which this process has opened the keyspace.
     public var votingRight = VotingRight.granted
-    /// Since it opened the keyspace, this node is about to take over the vote of its former folder, or does not know yet.
-    public var isRegainingVote = false
+    /// Since it opened the keyspace, this node is still loading it, or about to take over the vote of its former folder.
+    public var isCatchingUp = false
 
     /// Whether the voters that answer are a commit quorum.
     public var canCommit: Bool {

@@ -131,9 +131,9 @@ public final class ConsensusNode {
         if exchange(&reachableNodes, with: reachable) != reachable { noteClusterChange() }
         if context.now >= balanceDueMilliseconds { balance() }
         // The keyspaces share their links, so one that is catching up can delay even the first report of another.
-        let regainingDeadline = active.compactMap(\.regainingDeadlineMilliseconds).max()
-        for participant in active where participant.regainingDeadlineMilliseconds != nil {
-            participant.regainingDeadlineMilliseconds = regainingDeadline
+        let catchUpDeadline = active.compactMap(\.catchUpDeadlineMilliseconds).max()
+        for participant in active where participant.catchUpDeadlineMilliseconds != nil {
+            participant.catchUpDeadlineMilliseconds = catchUpDeadline
         }
         // The resting keyspaces take turns.
         let period = Int(settings.idleTickMilliseconds / settings.heartbeatMilliseconds)

@@ -126,7 +126,7 @@ final class HandOver {
 
     func target() -> Voter? {
         let pinned = log.configuration.pinnedOwner
-        if !log.isVoter || context.isRetiring || log.isDiskFull || log.isDiskStalled {
+        if !log.isVoter || context.isRetiring || log.isDiskFull || log.isDiskStalled || context.losesPackets {
             let voters = successors
             return voters.first { $0.node == pinned } ?? voters.first
         }

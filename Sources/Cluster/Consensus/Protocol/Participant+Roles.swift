@@ -125,7 +125,7 @@ extension Participant {
 
     private var hasLocalWork: Bool {
         !log.isSynced || !feed.isIdle || !draft.isIdle || view.hasPendingChanges || repair != nil
-            || regainingDeadlineMilliseconds != nil
+            || catchUpDeadlineMilliseconds != nil
     }
 
     /// Whether nothing happens until an input arrives, or a node is lost or found.
@@ -168,9 +168,9 @@ extension Participant {
                 break
             }
             // A voter that lags may need entries from this disk. The heartbeats would keep the others from electing.
-            if log.isDiskStalled, tenure.handOver.isOverdue {
-                probe("an owner with a hung disk cannot hand over")
-                stepDown(because: "its disk hangs, and a hand-over has timed out")
+            if log.isDiskStalled || context.losesPackets, tenure.handOver.isOverdue {
+                probe("a stalled owner cannot hand over")
+                stepDown(because: "it is stalled, and a hand-over has timed out")
                 break
             }
             tenure.tick(mayRest: feed.isServing && !hasLocalWork && !context.isRetiring)
@@ -247,23 +247,30 @@ extension Participant {
         log.evict(keepingBytes: mayRest ? 0 : context.settings.cacheBytes)
         sendOwedAnswers()
         if feed.allowsReads != allowedReads { view.updateRoute(feed) }
-        reviewRegaining()
+        reviewCatchUp()
     }
 
-    /// Until its new folder votes, the keyspace is one failure closer to losing its quorum than the operator thinks.
+    /// Until this node has loaded the keyspace and votes, that is one failure closer to losing its quorum than the operator thinks.
     /// Without an owner that feeds this node, waiting would change nothing.
-    private func reviewRegaining() {
-        guard var deadline = regainingDeadlineMilliseconds else { return }
-        if let report = view.current?.report {
+    private func reviewCatchUp() {
+        guard var deadline = catchUpDeadlineMilliseconds else { return }
+        var isLoaded = false
+        if let report = view.current?.report, report.service != nil {
+            let index = catchUpIndex ?? report.commit
+            catchUpIndex = index
+            isLoaded = !report.hasCopy(on: context.node) || feed.isConsistent && feed.position.index >= index
             let own = report.configuration.voters.filter { $0.node == context.node }
-            if own.isEmpty || own.map(\.id) == [log.id] && report.isConfigurationFinal { deadline = context.now }
+            if isLoaded, own.isEmpty || own.map(\.id) == [log.id] && report.isConfigurationFinal {
+                deadline = context.now
+            }
         }
+        if !isLoaded, !feed.isIdle { deadline = context.now + context.settings.quorumLossMilliseconds }
         // On a narrow link the owner's reports, even its first, wait behind the entries, so those are the sign of progress.
         if deadline > context.now, log.commit < view.latest?.report.commit ?? .max {
             let fedMilliseconds = draft.isReceiving ? context.now : acceptMilliseconds
             deadline = max(deadline, fedMilliseconds + context.settings.quorumLossMilliseconds)
         }
-        regainingDeadlineMilliseconds = deadline > context.now ? deadline : nil
+        catchUpDeadlineMilliseconds = deadline > context.now ? deadline : nil
     }
 
     private func serve(_ tenure: Tenure) {
@@ -386,6 +393,6 @@ extension Participant {
             takeovers: takeoverCount,
             handOvers: handOverCount, summary: tenure?.summary ?? view.latest?.report.summary ?? [],
             isDiskFull: log.isDiskFull, isDiskStalled: log.isDiskStalled, damage: loss ?? draft.damage,
-            votingRight: context.votingRight, isRegainingVote: regainingDeadlineMilliseconds != nil)
+            votingRight: context.votingRight, isCatchingUp: catchUpDeadlineMilliseconds != nil)
     }
 }

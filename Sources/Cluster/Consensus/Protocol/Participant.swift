@@ -45,8 +45,10 @@ final class Participant {
     var repair: PeerRepair?
     /// The keyspace as which A2.KEYSPACE RECOVER continues this one, once the repair is exhausted.
     var recovery: (keyspace: KeyspaceID, isTrial: Bool)?
-    /// Set while the node may be about to regain a vote: the time at which it gives up, unless it is catching up then.
-    var regainingDeadlineMilliseconds: Int64?
+    /// Set until the node has the keyspace and its vote: the time at which it gives up, unless it is catching up then.
+    var catchUpDeadlineMilliseconds: Int64?
+    /// The commit index of the first owner that was heard.
+    var catchUpIndex: Int?
     /// Set while the node's turns pass this keyspace over.
     var restingStatus: KeyspaceStatus?
 
@@ -59,8 +61,8 @@ final class Participant {
         view = OwnerView(log, route: route)
         if log.lostEnd != nil { repair = PeerRepair(log, salvaged: salvaged) }
         for node in context.linkedNodes { log.send(.survey, to: node) }
-        if !log.isVoter || log.configuration.next != nil, !context.faults.contains(.skipsRegaining) {
-            regainingDeadlineMilliseconds = context.now + context.settings.quorumLossMilliseconds
+        if !context.faults.contains(.skipsRegaining) {
+            catchUpDeadlineMilliseconds = context.now + context.settings.quorumLossMilliseconds
         }
         let isFounder = log.promised == .zero && log.configuration.homeNode == context.node
         if isFounder || log.isOnlyVoter { electionMilliseconds = context.now } else { postponeElection() }
@@ -226,7 +228,7 @@ final class Participant {
     /// Part of a large message has arrived. Heartbeats and answers are queued after it, so it counts as both.
     func noteProgress(from node: UInt8) {
         view.noteProgress(from: node)
-        if regainingDeadlineMilliseconds != nil, acknowledgement?.node == node, hearsOwner {
+        if catchUpDeadlineMilliseconds != nil, acknowledgement?.node == node, hearsOwner {
             acceptMilliseconds = context.now
         }
         draft.noteProgress(from: node)
@@ -289,7 +291,7 @@ final class Participant {
     private func sendAccepted(fits: Bool, end: Int, round: Int, to node: UInt8) {
         let answer = Accepted(
             ballot: log.promised, voter: log.id, fits: fits, end: end, round: round,
-            isReady: isReady && !log.isDiskStalled)
+            isReady: isReady && !log.isDiskStalled && !context.losesPackets)
         log.send(.accepted(answer), to: node)
     }
 

@@ -58,6 +58,8 @@ final class ProtocolContext {
     /// A node without a disk forgets its promises when it stops, so it has to give up its votes first.
     var isLeaving: Bool { isRetiring && !isDurable || members.contains { $0.node == node && $0.isLeaving } }
 
+    var losesPackets: Bool { members.contains { $0.node == node && $0.losesPackets } }
+
     func isLinked(_ node: UInt8) -> Bool { links[Int(node)] != nil }
 
     func roundTripMilliseconds(_ node: UInt8) -> Int64 { links[Int(node)]?.roundTripMilliseconds ?? 0 }

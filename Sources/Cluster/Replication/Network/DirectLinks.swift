@@ -196,6 +196,7 @@ extension PeerNetwork {
     private var directPeers: DirectPeers {
         var peers = DirectPeers()
         peers.members = [ClusterMember(node: nodeID, region: identity.region, isLeaving: !membership.isStaying)]
+        peers.members[0].losesPackets = detector.stall == .packetLoss
         for entry in members.present where !peers.members.contains(where: { $0.node == entry.node }) {
             let node = entry.node
             peers.members.append(

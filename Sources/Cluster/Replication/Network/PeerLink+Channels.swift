@@ -113,7 +113,7 @@ extension MessageKind {
     fileprivate var passesChannels: Bool {
         switch self {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: true
-        case .heartbeat, .acknowledgement, .piece, .probe, .probeReply, .alive: true
+        case .heartbeat, .acknowledgement, .piece, .probe, .probeReply, .alive, .fitness: true
         default: false
         }
     }

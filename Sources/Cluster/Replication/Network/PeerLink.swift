@@ -17,8 +17,11 @@ final class PeerLink {
     let output: UnsafeMutablePointer<ByteBuffer>
     /// The authentication layer; nil if the cluster has no secret.
     let sealed: SealedConnection?
-    /// The client address that the upstream has advertised.
+    /// The client address that the peer has advertised.
     var entrance: Entrance?
+    /// The last report in each direction.
+    var fitness: (sent: FitnessReport?, received: FitnessReport?)
+    var loss = PacketLoss()
     var incomingState: IncomingState?
     /// The channels in which large messages are queued and reassembled.
     let stream = ChannelBuffer()

@@ -58,7 +58,7 @@ extension PeerNetwork {
 /// because its own seems ahead. A queue keeps the times in order, whereas a clock that is set back does not.
 struct HeartbeatDelay {
     private var last: (sentUnixMilliseconds: Int64, heardMilliseconds: Int64)?
-    private var delayMilliseconds: Int64 = 0
+    private(set) var delayMilliseconds: Int64 = 0
 
     /// A clock that is being slewed loses up to one part in this many.
     private static let slewDivisor: Int64 = 60

@@ -17,8 +17,12 @@ extension PeerNetwork {
             actions.append(.noteMemberAway(isMemberAway))
         }
         let interval = HeartbeatPace.intervalMilliseconds(isBusy: false, memberCount: others.count + 1, settings)
-        if interval > settings.timing.heartbeatIdleMilliseconds, health.isSignDue(settings, now) {
-            for link in links where link.isEstablished && link.unsentByteCount == 0 { link.send(.alive) }
+        if health.isSignDue(settings, now) {
+            let isRare = interval > settings.timing.heartbeatIdleMilliseconds
+            for link in links where link.isEstablished && link.unsentByteCount == 0 {
+                if keepsUnread(link) { link.heardMilliseconds = now.monotonicMilliseconds } else if !isRare { continue }
+                link.send(.alive)
+            }
         }
         let roundTrips = others.compactMap { peer($0)?.upstream == nil ? nil : detector.roundTrip(with: $0) }
         pace.note(shortestRoundTripMilliseconds: roundTrips.map(\.milliseconds).min() ?? 0)
@@ -31,14 +35,14 @@ extension PeerNetwork {
             case .changed(let peer, let former, let condition):
                 noteCondition(of: peer, from: former, to: condition, now: now)
             case .refuted:
-                notify(.wasAbsent)
+                notify(.wasSuspected)
                 log(
                     .warning,
                     "a peer suspected this node of being down, and this node has announced that it is alive. If this "
                         + "repeats, check the network and the load of this node")
             }
         }
-        reportOwnDisk(now)
+        reportOwnStall(now)
         maintainTunnels(now)
         expelExpiredMembers(now)
         closeFormerReplicas(now)
@@ -51,16 +55,42 @@ extension PeerNetwork {
         return node.backlog.log?.awaitsLease(atMilliseconds: now.unixMilliseconds + 300) == true
     }
 
-    private func reportOwnDisk(_ now: Moment) {
-        if detector.isDiskStuck, health.isDiskReportDue(settings, now) { announce(own: .suspect) }
-        guard exchange(&counters.isStalled, with: detector.isStalled) != detector.isStalled else { return }
+    /// Whether the input of the link has frames or states, for which a full disk has no room.
+    public func bringsData(link number: Int) -> Bool {
+        link(number).map { $0.isEstablished && !$0.isUpstream } ?? false
+    }
+
+    /// A link that waits for a full disk stays open for as long as the peer answers on the other one.
+    private func keepsUnread(_ link: PeerLink) -> Bool {
+        link.wasPausedForLog && !link.isUpstream && node.diskGate != nil
+            && link.peerReplica.flatMap(peer)?.upstream != nil
+    }
+
+    private func reportOwnStall(_ now: Moment) {
+        if detector.isDiskStuck || detector.stall == .packetLoss, health.isStallReportDue(settings, now) {
+            announce(own: .suspect)
+        }
+        guard case let former = exchange(&counters.stall, with: detector.stall), former != detector.stall else {
+            return
+        }
         notify(.statusChanged)
-        guard detector.isStalled else { return log(.notice, "this node's disk works again, so the node is ready") }
-        probe("a node with a stuck disk leaves its work to its peers")
-        log(
-            .warning,
-            "this node's disk is stuck, so the node is not ready, and its peers take over its keys. Check the disk "
-                + "and the kernel log")
+        directLinks.notePolicyChange()
+        switch detector.stall {
+        case nil where former == .stuckDisk: log(.notice, "this node's disk works again")
+        case nil: log(.notice, "this node's links work again")
+        case .stuckDisk:
+            probe("a node with a stuck disk leaves its work to its peers")
+            log(
+                .warning,
+                "this node's disk is stuck, so the node is not ready, and its peers take over its keys. Check the "
+                    + "disk and the kernel log")
+        case .packetLoss:
+            probe("a node that loses packets leaves its work to its peers")
+            log(
+                .warning,
+                "this node loses packets, so it is not ready, and its peers take over its keys. Check its network "
+                    + "interface, cable and switch")
+        }
     }
 
     /// Unlike a heartbeat, this does not wait for earlier writes or for the disk.
@@ -77,7 +107,7 @@ extension PeerNetwork {
         let isExpected = condition == .alive || condition == .stopped
         if condition == .stalled {
             probe("a peer is stalled")
-            text += ": it does not apply or sync writes, so other nodes serve its keys. Check its disk and the network"
+            text += ": it does not keep up with writes, so other nodes serve its keys. Check its disk and the network"
         } else if !isExpected {
             text += ": check that node and the network"
         }
@@ -158,7 +188,7 @@ struct HealthWatch {
     var isMemberAway: Bool?
     private var nextMilliseconds: Int64 = 0
     private var nextSignMilliseconds: Int64 = 0
-    private var nextDiskReportMilliseconds: Int64 = 0
+    private var nextStallReportMilliseconds: Int64 = 0
     private var deaths: [(replica: Replica, monotonicMilliseconds: Int64)] = []
 
     /// True ten times a second.
@@ -168,16 +198,16 @@ struct HealthWatch {
         return true
     }
 
-    /// The heartbeats of a large cluster are too rare for the detector, so short signs of life are sent between them.
+    /// Short signs of life are sent between the rare heartbeats of a large cluster, and on links that are not read.
     mutating func isSignDue(_ settings: ReplicationSettings, _ now: Moment) -> Bool {
         guard now.monotonicMilliseconds >= nextSignMilliseconds else { return false }
         nextSignMilliseconds = now.monotonicMilliseconds + settings.timing.heartbeatIdleMilliseconds
         return true
     }
 
-    mutating func isDiskReportDue(_ settings: ReplicationSettings, _ now: Moment) -> Bool {
-        guard now.monotonicMilliseconds >= nextDiskReportMilliseconds else { return false }
-        nextDiskReportMilliseconds = now.monotonicMilliseconds + settings.timing.heartbeatIdleMilliseconds
+    mutating func isStallReportDue(_ settings: ReplicationSettings, _ now: Moment) -> Bool {
+        guard now.monotonicMilliseconds >= nextStallReportMilliseconds else { return false }
+        nextStallReportMilliseconds = now.monotonicMilliseconds + settings.timing.heartbeatIdleMilliseconds
         return true
     }
 

@@ -414,7 +414,7 @@ extension PeerNetwork {
                 log(.warning, "\(peer.logName) closed the link: \(refusal.text)\(advice)")
             }
             close(link)
-        case .entrance(let entrance) where !link.isUpstream: link.entrance = entrance
+        case .entrance(let entrance) where !link.isUpstream || link.runs != nil: link.entrance = entrance
         default: dispatch(message, link, now)
         }
     }

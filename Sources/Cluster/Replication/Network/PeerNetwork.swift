@@ -320,6 +320,11 @@ struct Peer {
     var upstream: Int?
     var downstream: Int?
     var roundTripMilliseconds: Int64?
+    /// Nil until one of its heartbeats has been applied.
+    var lag: StreamLag?
+    var fitness: FitnessReport?
+    /// When it was last seen to have been silent for long, on the monotonic clock.
+    var lastSilenceMilliseconds = Int64.min
     /// The peer's maxmemory, 0 for none; nil until it has reported one.
     var memoryLimitBytes: UInt64?
     var framesReceived: UInt64 = 0

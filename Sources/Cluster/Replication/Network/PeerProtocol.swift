@@ -52,8 +52,10 @@ enum PeerEvent {
     /// A known replica has returned as a new incarnation, without the data of the former.
     case peerReplaced(PeerIdentity)
     case peerDied
-    /// This node was paused, or a peer has suspected it of being down.
-    case wasAbsent
+    /// This process has not run for so long that its clients may have gone elsewhere.
+    case wasPaused
+    /// A peer has suspected this node of being down.
+    case wasSuspected
     /// `resume`: how far the downstream has applied the upstream's backlog, if it knows.
     case linkEstablished(PeerLink, resume: UInt64?)
     /// May be raised twice for a link. `wasCurrent` is true only once, and only for an established link.

@@ -1,11 +1,11 @@
-/// Decides when a node of a spread cluster has caught up after a start or an absence. Until then it is *behind*, and
-/// every node prefers other holders as homes.
+/// Decides when a node has caught up after a start or an absence. Until then it is *behind*: it is not ready while a
+/// peer is, and with spread data every node prefers other holders as homes.
 ///
-/// The node asks each holder that may have served its partitions meanwhile for their version vectors. It has caught up
-/// with a holder once it has the writes of an answer within a second of asking. An older answer proves nothing, because
-/// the holder keeps accepting writes.
+/// With spread data, the node asks each holder that may have served its partitions meanwhile for their version vectors.
+/// It has caught up with a holder once it has the writes of an answer within a second of asking. An older answer proves
+/// nothing, because the holder keeps accepting writes.
 ///
-/// Without spread data only readiness depends on it, and the first heartbeat in the stream of each peer is enough.
+/// With full copies, the heartbeats in the peers' streams tell the same; see `StreamLag`.
 import A2Base
 import A2Execution
 import A2Membership
@@ -29,9 +29,16 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     private let replicator: Replicator<Locking>
     private var questions: [Replica: Question] = [:]
     private var caughtUpWith: Set<Replica> = []
-    /// The peers whose streams have brought the writes from before this node's start.
-    private var streamedBy: Set<Replica> = []
-    private var firstReviewMilliseconds: Int64?
+    /// With full copies, the node fetches the writes up to the start of a round, and then begins the next.
+    private var round: (startMilliseconds: Int64, formerLengthMilliseconds: Int64?)?
+    /// The links on which version vectors were compared too early to show all that this node has missed.
+    private var outdatedLinks: Set<Int> = []
+    /// The last count of messages that were ahead of this node's clock, and when it grew.
+    private var ahead: (count: UInt64, milliseconds: Int64) = (0, .min)
+    /// The disk is full or stuck, so the node does not take the writes of its peers.
+    private var isDiskOut = false
+    /// After a start or a pause, a peer without a link is awaited until this time.
+    private var dialsExpectedMilliseconds = Int64.min
     /// The members that this node lost while it was on the smaller side of a network partition.
     private var separatedFrom: Set<Replica> = []
     /// Quorum rounds use the same messages, and count from 1.
@@ -42,16 +49,21 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         self.replicator = replicator
         network = replicator.network
         network.counters.freshness = .behindSinceStart
+        network.counters.peersExpectedMilliseconds = .max
     }
 
     private var isBehind: Bool { network.counters.freshness != .current }
 
     func handle(_ event: PeerEvent, _ now: Moment) {
         switch event {
-        case .wasAbsent where network.holdings.isSpread: fallBehind()
-        case .linkClosed(_, wasCurrent: true), .peerDied: noteSeparation()
-        case .heartbeatApplied(let heartbeat, let link) where isBehind && !network.holdings.isSpread:
-            if heartbeat.fenceTick > 0, let peer = link.peer { streamedBy.insert(peer.replica) }
+        case .wasPaused:
+            fallBehind(.behindSinceOutage)
+            expectPeers(now)
+        case .wasSuspected where network.holdings.isSpread: fallBehind(.behindSinceSeparation)
+        case .linkClosed(_, wasCurrent: true), .peerDied:
+            noteSeparation()
+            // What that peer has not sent yet has to come from the others.
+            if isBehind, !network.holdings.isSpread { compareAgain() }
         case .versionsAnswered(let answer, let link):
             guard let peer = link.peerReplica, questions[peer]?.round == answer.round else { return }
             questions[peer]?.leads = answer.copies.map(\.contents)
@@ -59,12 +71,23 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    private func fallBehind() {
-        probe("a holder is behind after an absence")
-        if !isBehind { network.counters.freshness = .behindSinceAbsence }
+    private func expectPeers(_ now: Moment) {
+        dialsExpectedMilliseconds = now.monotonicMilliseconds + settings.timing.recoveryMilliseconds
+        network.counters.peersExpectedMilliseconds = dialsExpectedMilliseconds
+    }
+
+    private func fallBehind(_ freshness: ClusterReport.Freshness) {
+        probe("a node is behind after an absence")
+        if !isBehind || network.counters.freshness == .behindSinceSeparation { network.counters.freshness = freshness }
+        round = nil
         questions = [:]
-        caughtUpWith = []
+        compareAgain()
         network.notify(.statusChanged)
+    }
+
+    private func compareAgain() {
+        caughtUpWith = []
+        outdatedLinks = Set(network.downstreams.map(\.number))
     }
 
     private func noteSeparation() {
@@ -82,43 +105,91 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         for peer in separatedFrom.sorted() {
             guard let holding = network.downstream(from: peer)?.receiving.question.theirs else { continue }
             separatedFrom.remove(peer)
-            if !holding.isBehind { fallBehind() }
+            if !holding.isBehind { fallBehind(.behindSinceSeparation) }
         }
     }
 
     func tick(_ now: Moment) {
         if !separatedFrom.isEmpty { noteReunion() }
-        guard isBehind, network.formation.isMember, now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
+        guard network.formation.isMember, now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
         nextReviewMilliseconds = now.monotonicMilliseconds + reviewMilliseconds
-        if !network.holdings.isSpread, isAwaitingStreams(now) { return }
-        guard network.holdings.isSpread, !faults.contains(.servesBeforeCatchingUp) else {
-            network.counters.freshness = .current
-            return
+        if network.counters.peersExpectedMilliseconds == .max { expectPeers(now) }
+        // A node that continues under another replica id opens all its links again.
+        if replicator.recovery.isAsking, isBehind {
+            network.counters.peersExpectedMilliseconds = max(
+                dialsExpectedMilliseconds, now.monotonicMilliseconds + 3000)
         }
-        let awaited = awaitedHolders(now).filter { !caughtUpWith.contains($0.replica) }
-        for holder in awaited { compare(holder.partitions, with: holder.replica, now) }
-        guard awaited.allSatisfy({ caughtUpWith.contains($0.replica) }) else { return }
+        let isOut = network.detector.isDiskStuck || node.diskGate != nil
+        if exchange(&isDiskOut, with: isOut) != isOut { fallBehind(.behindSinceOutage) }
+        guard isBehind, !isDiskOut,
+            network.holdings.isSpread ? hasCaughtUpWithHolders(now) : hasCaughtUpWithStreams(now)
+        else { return }
         network.counters.freshness = .current
+        network.counters.peersExpectedMilliseconds = .min
         network.notify(.statusChanged)
     }
 
-    /// A peer that is down or sends nothing does not delay readiness, and neither does one whose writes are refused.
-    private func isAwaitingStreams(_ now: Moment) -> Bool {
-        let start = firstReviewMilliseconds ?? now.monotonicMilliseconds
-        firstReviewMilliseconds = start
-        let recent = now.monotonicMilliseconds - settings.timing.recoveryMilliseconds
-        return network.members.present.contains { member in
-            if member.node == nodeID || streamedBy.contains(member.replica)
-                || network.detector.isStuck(member.replica, now)
-            {
-                return false
+    // MARK: Full copies
+
+    /// The rounds end when the lag is small, or when they no longer get shorter, because the link is always that slow.
+    private func hasCaughtUpWithStreams(_ now: Moment) -> Bool {
+        let present = now.monotonicMilliseconds
+        let (start, formerLength) = round ?? (present, nil)
+        round = (start, formerLength)
+        if network.counters.framesAhead != ahead.count { ahead = (network.counters.framesAhead, present) }
+        var lag: Int64 = 0
+        for member in network.members.present where member.node != nodeID && isAwaited(member, now) {
+            if let link = network.downstream(from: member.replica), hasShownAll(link) {
+                caughtUpWith.insert(member.replica)
             }
-            guard let link = network.downstream(from: member.replica) else {
-                return start > recent && !network.targets.contains { $0.address == member.address && $0.isUnreachable }
-            }
-            return max(start, link.receiving.appliedMilliseconds) > recent
-                || replicator.hasHoles(link) && network.counters.framesAhead == 0
+            guard caughtUpWith.contains(member.replica), let stream = network.peer(member.replica)?.lag,
+                stream.coveredMilliseconds >= start
+            else { return false }
+            lag = max(lag, stream.milliseconds(at: present))
         }
+        if lag <= lagMillisecondsMax || 4 * (present - start) >= 3 * (formerLength ?? .max / 4) { return true }
+        round = (present, present - start)
+        return false
+    }
+
+    /// Whether this node has the writes that the peer has of other nodes, which may be down.
+    private func hasShownAll(_ link: PeerLink) -> Bool {
+        guard replicator.hasShownAll(link) else { return false }
+        guard outdatedLinks.contains(link.number) else { return true }
+        // A new comparison would delay the recovery of this node's own writes.
+        guard !replicator.recovery.isAsking else { return false }
+        outdatedLinks.remove(link.number)
+        link.receiving.comparison.restart()
+        link.send(.versionsRequest)
+        return false
+    }
+
+    /// A peer that is down or has nothing to send does not delay readiness, and neither does one whose writes are refused.
+    private func isAwaited(_ member: MemberEntry, _ now: Moment) -> Bool {
+        let peer = member.replica
+        let impairment = network.fitness(of: peer)?.own.impairment ?? .none
+        if network.detector.isStuck(peer, now), impairment != .losesPackets { return false }
+        let isExpected = now.monotonicMilliseconds < dialsExpectedMilliseconds
+        guard let link = network.downstream(from: peer) else {
+            let isReconnecting = (network.detector.condition(of: peer) ?? .alive) == .alive && network.peer(peer) != nil
+            return (isExpected || isReconnecting)
+                && !network.targets.contains { $0.address == member.address && $0.isUnreachable }
+        }
+        let recent = now.monotonicMilliseconds - settings.timing.recoveryMilliseconds
+        if isExpected || max(link.openedMilliseconds, link.receiving.appliedMilliseconds) > recent { return true }
+        if ahead.milliseconds > recent { return false }
+        if replicator.hasHoles(link) || !caughtUpWith.contains(peer) { return true }
+        // The heartbeats of a peer with a full disk wait for its log, and those of a new one have no fence.
+        return impairment < .rejectsWrites
+    }
+
+    // MARK: Spread data
+
+    private func hasCaughtUpWithHolders(_ now: Moment) -> Bool {
+        if faults.contains(.servesBeforeCatchingUp) { return true }
+        let awaited = awaitedHolders(now).filter { !caughtUpWith.contains($0.replica) }
+        for holder in awaited { compare(holder.partitions, with: holder.replica, now) }
+        return awaited.allSatisfy { caughtUpWith.contains($0.replica) }
     }
 
     /// The members of this region that are neither dead nor stuck, and those of other regions for the partitions that none of these has.

@@ -132,6 +132,7 @@ extension Replicator {
         network.startOver()
         stability = Stability()
         fences = VersionVector()
+        for peer in network.peers { network.change(peer.identity.replica) { $0.lag = nil } }
         departures = Departures()
         recovery = WriteRecovery(RecoveredState())
         announcing = Announcing()

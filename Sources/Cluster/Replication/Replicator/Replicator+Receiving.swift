@@ -346,6 +346,7 @@ extension Replicator {
         if exchange(&link.receiving.announcedCounted, with: heartbeat.counted) != heartbeat.counted { recount() }
         keepFormerPromise(heartbeat)
         network.observe(heartbeat, link, now)
+        date(heartbeat, link, now)
         link.receiving.clockLeadMilliseconds =
             min(max(heartbeat.unixMilliseconds, 0), 1 << 44) - now.monotonicMilliseconds
         network.notify(.heartbeatReceived(heartbeat, link))

@@ -141,11 +141,7 @@ extension Replicator {
         stability.note(applied: applied, cut: heartbeat.cut, by: peer.replica)
         if heartbeat.fenceTick > 0 { stability.confirm(applied: applied, by: peer.replica) }
         if !isLarge { adoptsCuts = true }
-        // Prefer the fence: a heartbeat's own time ignores the stream's progress and any time spent queued.
-        let behind = fences[peer.replica]
-        let lag = max(
-            now.unixMilliseconds - (behind.isZero ? heartbeat.unixMilliseconds : behind.unixMilliseconds), 0)
-        link.receiving.lagMilliseconds = lag
+        noteLag(after: heartbeat, link, now)
         askAboutLeads(applied, link, now)
         network.notify(.heartbeatApplied(heartbeat, link))
     }

@@ -8,13 +8,17 @@ import A2NodeState
 import A2PeerWire
 
 private let reportMilliseconds: Int64 = 100
+/// After a silence of this length, a peer's writes get as long to arrive before they count for ready-lag-seconds.
+private let returnMilliseconds: Int64 = 2000
 
 final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = []
+    let fitness: FitnessExchange
     private let replicator: Replicator<Locking>
     private var eviction = EvictionWatch()
     private var seniority = Seniority()
+    private var startMilliseconds: Int64?
     private var dueMilliseconds: Int64 = 0
     /// The activity at the last report.
     private var activity: UInt64 = 0
@@ -24,6 +28,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     init(_ replicator: Replicator<Locking>) {
         network = replicator.network
         self.replicator = replicator
+        fitness = FitnessExchange(network)
     }
 
     func handle(_ event: PeerEvent, _ now: Moment) {
@@ -63,7 +68,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         // A process that was stopped may never see a silent peer, but its peers have sent its clients elsewhere.
         if now.monotonicMilliseconds >= network.counters.expiryMilliseconds {
             seniority = Seniority()
-            network.notify(.wasAbsent)
+            network.notify(.wasPaused)
         }
         // Peers count the silence from the last heartbeat, which may be older than the stop.
         let pauseMillisecondsMax = ClusterReport.Peer.silentMillisecondsMax - settings.timing.heartbeatIdleMilliseconds
@@ -96,7 +101,12 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
             if entry.replica.isPooled { report.pooledReplicas[entry.replica] = entry.node }
             if entry.replica != replica { report.peers.append(status(entry, now)) }
         }
-        if settings.entrance != nil { updateSeniority(report.peers.filter(\.isPresent), now) }
+        report.monotonicMilliseconds = now.monotonicMilliseconds
+        let verdict = ServiceVerdict(node, report, nowMilliseconds: now.monotonicMilliseconds)
+        fitness.announce(verdict.fitness, now)
+        if settings.entrance != nil {
+            updateSeniority(isReady: verdict.takesSentinelClients, report.peers.filter(\.isPresent), now)
+        }
         report.entrance = entrance
         let isUnchanged = activity == presentActivity
         activity = presentActivity
@@ -113,18 +123,18 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         return entrance
     }
 
+    /// A peer with a full disk reads only the link that it has dialled. Release 0.11 refuses the message there.
     private func announceEntrance(on link: PeerLink) {
-        if link.isUpstream, let entrance { link.send(.entrance(entrance)) }
+        if link.isUpstream || link.runs != nil, let entrance { link.send(.entrance(entrance)) }
     }
 
-    private func updateSeniority(_ peers: [ClusterReport.Peer], _ now: Moment) {
+    private func updateSeniority(isReady: Bool, _ peers: [ClusterReport.Peer], _ now: Moment) {
         let former = seniority.readyUnixMilliseconds
         let side = Seniority.Side(
             region: peers.filter { $0.region == settings.region }.map { $0.reachableEntrance != nil },
             elsewhere: peers.filter { $0.region != settings.region }.map { $0.reachableEntrance != nil })
         seniority.update(
-            isReady: node.isReadyForClients && !network.detector.isStalled, side: side,
-            clientBytes: node.process.traffic().inputBytes, now)
+            isReady: isReady, side: side, clientBytes: node.process.traffic().inputBytes, now)
         if seniority.readyUnixMilliseconds == former { return }
         if former == 0 {
             seniority.rank(after: peers.compactMap { $0.reachableEntrance?.readyUnixMilliseconds }.max() ?? 0)
@@ -145,9 +155,16 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         status.membership = entry.status.name
         status.health = network.detector.condition(of: entry.replica)?.name ?? ""
         status.reason = reasonWithoutLink(entry)
+        status.lag = lag(behind: entry.replica, now)
         guard let peer = network.peer(entry.replica) else { return status }
+        status.fitness = network.fitness(of: entry.replica)
         status.roundTripMilliseconds = peer.roundTripMilliseconds
         status.silentMilliseconds = network.detector.silentMilliseconds(of: entry.replica, now)
+        if (status.silentMilliseconds ?? .max) > returnMilliseconds {
+            network.change(entry.replica) { $0.lastSilenceMilliseconds = now.monotonicMilliseconds }
+        }
+        status.hasJustReturned = peer.lastSilenceMilliseconds > now.monotonicMilliseconds - returnMilliseconds
+        status.entrance = peer.upstream.flatMap(network.link)?.entrance
         status.keysRepaired = peer.keysRepaired
         status.framesSent = peer.framesSent
         status.framesReceived = peer.framesReceived
@@ -166,17 +183,26 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
             status.outgoing = .connecting
         }
         if let link = peer.downstream.flatMap({ network.link($0) }), link.isEstablished {
-            status.entrance = link.entrance
+            status.entrance = status.entrance ?? link.entrance
             status.partitionsMissing = replicator.repair.count(link: link.number)
             status.incoming = replicator.hasHoles(link) || status.partitionsMissing > 0 ? .syncing : .up
-            // An earlier lag measurement is meaningless for a stream that has stopped or has a gap.
-            if status.incoming == .up { status.lagMilliseconds = link.receiving.lagMilliseconds }
+            status.lagMilliseconds = status.lag?.milliseconds(at: now.monotonicMilliseconds)
             status.clockLeadMilliseconds = link.receiving.clockLeadMilliseconds
             status.framesReceived &+= link.receiving.framesApplied
             status.bytesSent &+= link.bytesSent
             status.bytesReceived &+= link.bytesReceived
         }
         return status
+    }
+
+    /// Before the first heartbeat, the fence from an earlier run of this node tells what it has.
+    private func lag(behind peer: Replica, _ now: Moment) -> StreamLag? {
+        let start = startMilliseconds ?? now.monotonicMilliseconds
+        startMilliseconds = start
+        if let lag = network.peer(peer)?.lag { return lag }
+        guard case let fence = replicator.fences[peer], !fence.isZero else { return nil }
+        let age = now.unixMilliseconds - fence.unixMilliseconds
+        return StreamLag(coveredMilliseconds: min(now.monotonicMilliseconds - age, start))
     }
 
     /// Why this node has no link to a member.

@@ -51,7 +51,7 @@ final class HealthRelay: PeerProtocol {
         }
         sent = (number, codes, now.monotonicMilliseconds)
         health.encoded.withView { bytes in
-            // A peer with a full disk reads nothing for hours.
+            // A peer with a full disk does not read this link for hours.
             for link in network.upstreams where link.unsentByteCount < settings.bounds.linkOutputBytesMax / 4 {
                 link.send(.health(bytes))
             }

@@ -69,6 +69,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.register(health)
         network.register(quorums)
         network.register(reporter)
+        network.register(reporter.fitness)
     }
 
     public var logEntriesWritten: UInt64 { replicator.executor.context.pointee.logEntriesWritten }

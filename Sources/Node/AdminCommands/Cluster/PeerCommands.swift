@@ -138,7 +138,7 @@ extension Invocation {
 
 @Sendable
 private func peers(_ call: inout Invocation) throws(CommandError) {
-    let report = call.node.cluster.withLock { $0 }
+    let report = call.node.clusterReport
     call.reply.array(report.peers.count)
     for peer in report.peers {
         call.reply.peer(

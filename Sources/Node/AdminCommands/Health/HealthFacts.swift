@@ -34,7 +34,7 @@ struct HealthFacts {
         name = node.name
         settings = node.settings
         readings = node.process.readings()
-        cluster = node.cluster.withLock { $0 }
+        cluster = node.clusterReport
         disk = node.persistence.withLock { $0 }
         recent = node.health.activity.withLock { $0 }.sum
         keyspaces = KeyspaceReport.all(on: node).filter(\.keyspace.isOpen)

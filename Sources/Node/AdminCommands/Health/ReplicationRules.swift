@@ -45,7 +45,7 @@ let replicationRules: [FindingRule] = [
     ) { facts in facts.peers.filter { !$0.isInTouch && !facts.isUnreachable($0) }.map(facts.missingLink) },
     FindingRule(
         code: "node-stalled", severity: .warning, isShared: true,
-        meaning: "A member is running, but does not apply or sync the writes that it is sent. Others serve its keys.",
+        meaning: "A member is running, but does not apply or sync writes, or loses packets. Others serve its keys.",
         nextStep: "check the disk of that node, and the network to it"
     ) { facts in
         facts.peers.filter(\.isStalled).map { peer in
@@ -99,9 +99,11 @@ let replicationRules: [FindingRule] = [
         code: "catching-up", severity: .warning, meaning: "The node is fetching writes that it has missed.",
         nextStep: "wait, and see the progress: a2 console :lag"
     ) { facts in
+        // A full disk pauses replication, so waiting would not help.
+        if facts.node.diskGate != nil { return [] }
         let names = facts.peers.filter { $0.incoming == .syncing && facts.node.parked.isEmpty }.map(\.name)
         return .when(
-            !names.isEmpty || facts.cluster.freshness == .behindSinceAbsence,
+            !names.isEmpty || facts.cluster.freshness == .behindSinceSeparation,
             "it is catching up with " + (names.isEmpty ? "the other holders" : names.joined(separator: ", ")))
     },
     FindingRule(
@@ -111,7 +113,7 @@ let replicationRules: [FindingRule] = [
             "check the load and the clocks of both nodes, and the bandwidth between them; see all links: a2 console :lag"
     ) { facts in
         facts.peers.compactMap { peer in
-            guard peer.isInTouch, let lag = peer.lagMilliseconds, lag >= 5000 else { return nil }
+            guard peer.isInTouch, peer.incoming == .up, let lag = peer.lagMilliseconds, lag >= 5000 else { return nil }
             return Observation(
                 evidence: "it is \(String(roughMilliseconds: lag)) behind \(peer.name)", subject: peer.name,
                 nextStep: facts.causeOfDelay(with: peer))
@@ -122,7 +124,7 @@ let replicationRules: [FindingRule] = [
         meaning: "A linked member sends no health report, or a tool was not allowed to read one.",
         nextStep: "see its log: a2 console :events"
     ) { facts in
-        // With a full disk this node reads nothing from its peers.
+        // With a full disk this node does not read the links that bring these reports.
         let silent = facts.peers.filter {
             $0.isInTouch && facts.peerReports[$0.replica] == nil && facts.node.diskGate == nil
         }
@@ -257,7 +259,7 @@ extension HealthFacts {
         peer.isSuspected && !peer.isDisabled && node.diskGate == nil && !hadFullDisk(peer)
     }
 
-    /// A node with a full disk stops reading, and so loses its links.
+    /// A node of release 0.11 stops reading when its disk is full, and so loses its links.
     private func hadFullDisk(_ peer: ClusterReport.Peer) -> Bool {
         node.health.lastReport(of: peer.replica)?.has(.diskFull) == true
     }
@@ -276,7 +278,6 @@ extension HealthFacts {
 
     /// A node with a sick disk or a refused clock looks like a bad network.
     fileprivate func causeOfDelay(with peer: ClusterReport.Peer) -> String? {
-        // A node that rejects writes does not advance its fence, from which lag is measured.
         let codes: [Finding.Code] = peer.isInTouch ? [.writesRefused, .notReady, "script-slow"] : []
         for case let end? in [node.health.latest?.health, peerReports[peer.replica]?.health] {
             guard let code = ([.diskFull, .openFilesExhausted, .diskSlow] + codes).first(where: end.has) else {
@@ -295,7 +296,7 @@ private func firstSentence(of text: String) -> String {
 
 @Sendable
 private func isolation(_ facts: HealthFacts) -> [Observation] {
-    guard facts.peers.count > 1, !facts.peers.contains(where: \.hasAnyLink), facts.node.startupObstacle == nil,
+    guard facts.peers.count > 1, !facts.peers.contains(where: \.hasAnyLink), !facts.node.isStarting,
         facts.node.diskGate == nil
     else {
         return []

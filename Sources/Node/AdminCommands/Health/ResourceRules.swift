@@ -5,6 +5,7 @@ import A2Commands
 import A2Consensus
 import A2Health
 import A2Keyspace
+import A2Membership
 import A2NodeState
 import A2Options
 import Synchronization
@@ -12,14 +13,19 @@ import Synchronization
 let resourceRules: [FindingRule] = [
     FindingRule(
         code: .notReady, severity: .warning,
-        meaning: "The node has not yet loaded its data, joined its cluster and caught up with the reachable peers.",
+        meaning: "The node is loading its data, joining its cluster or catching up, or it lags or loses packets.",
         nextStep: "wait, and see the progress: a2 console :events"
     ) { facts in
         // The error for clients speaks of Redis.
         if facts.node.isLoading, facts.node.waitingText == nil {
             return [Observation(evidence: "it is loading its data")]
         }
-        return facts.node.startupObstacle.map { [Observation(evidence: withoutCode($0))] } ?? []
+        // The other causes have findings of their own.
+        guard let obstacle = facts.node.serviceVerdict().obstacle, [.starting, .behind].contains(obstacle.cause) else {
+            return []
+        }
+        let advice = facts.cluster.stall == .packetLoss ? "check its network interface, cable and switch" : nil
+        return [Observation(evidence: withoutCode(obstacle.text), nextStep: advice)]
     },
     FindingRule(
         code: "directory-lost", severity: .critical,
@@ -157,7 +163,7 @@ let resourceRules: [FindingRule] = [
         nextStep: "check the load of the disk, and the kernel log"
     ) { facts in
         let isSlow =
-            facts.disk.diskIsSlow || facts.cluster.isStalled
+            facts.disk.diskIsSlow || facts.cluster.stall == .stuckDisk
             || facts.keyspaces.contains { $0.status?.isDiskStalled == true }
         return .when(isSlow, "writes are waiting for its disk")
     },

@@ -87,7 +87,7 @@ struct InfoReport {
     init(_ call: borrowing Invocation, _ survey: KeyspaceCensus) {
         self.survey = survey
         node = call.node
-        cluster = call.node.cluster.withLock { $0 }
+        cluster = call.node.clusterReport
         settings = call.node.settings
         readings = call.node.process.readings()
         baseline = call.node.statistics.baseline.withLock { $0 }

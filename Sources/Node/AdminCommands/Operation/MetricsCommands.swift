@@ -5,6 +5,7 @@ import A2Base
 import A2Commands
 import A2Health
 import A2Keyspace
+import A2Membership
 import A2NodeState
 import A2Options
 import A2RESP
@@ -24,9 +25,11 @@ let metricsCommands: [Command] = [
             })
     },
     Command(
-        name: "A2.READY", arity: 1, impact: .reads,
+        name: "A2.READY", arity: -1, impact: .reads,
         flags: [.loading, .stale, .fast, .allowBusy, .skipMonitor, .relayable, .monitors],
-        summary: "Replies OK if this node is ready for clients, otherwise with an error that gives the reason.",
+        arguments: "[LAG milliseconds]",
+        summary:
+            "Replies OK if this node is ready for clients, otherwise with the reason. LAG works like ready-lag-seconds.",
         since: "0.9.0",
         group: "a2",
         handler: ready),
@@ -34,39 +37,14 @@ let metricsCommands: [Command] = [
 
 @Sendable
 private func ready(_ call: inout Invocation) throws(CommandError) {
-    if !call.node.isLoading, let gate = call.node.shutGate { throw .built(gate.text) }
-    if let obstacle = call.node.startupObstacle { throw .built(obstacle) }
-    if call.node.cluster.withLock({ $0.isDraining }) { throw .fixed("ERR This node is leaving the cluster") }
-    if call.node.hasStuckDisk { throw .fixed("ERR The disk of this node is stuck") }
-    let strong = call.node.cluster.keyspaces.contents
-    for declared in strong.declared
-    where !strong.map.keyspaces.contains(where: { $0.isOpen && $0.definition.covers(declared) }) {
-        throw .built("TRYAGAIN The strong keyspace \(declared.name) is not created yet")
+    var limit = Int64.max
+    if call.arguments.count > 1 {
+        guard call.arguments.count == 3, call.arguments.isWord(1, "lag") else { throw .syntax }
+        guard let milliseconds = call.arguments[2].canonicalInteger, milliseconds >= 0 else { throw .notInteger }
+        limit = milliseconds
     }
-    let limit = Int64(call.node.settings.integer(.readyLagSeconds)) * 1000
-    for peer in call.node.cluster.withLock({ $0.peers }) where limit > 0 && peer.isPresent {
-        if (peer.behindMilliseconds ?? .max) > limit {
-            throw .built("ERR This node lags behind node \(peer.node) by more than ready-lag-seconds")
-        }
-    }
+    if let obstacle = call.node.serviceVerdict(lagMillisecondsMax: limit).obstacle { throw .built(obstacle.text) }
     call.reply.ok()
-}
-
-extension Node {
-    /// The peer thread, which judges that, may itself be waiting for the disk. Its last report then decides.
-    fileprivate var hasStuckDisk: Bool {
-        let report = cluster.withLock { $0 }
-        return report.isStalled
-            || process.steadyMilliseconds() >= report.expiryMilliseconds && persistence.withLock { $0.diskIsSlow }
-                && report.peers.contains { $0.isLinked && $0.health == "alive" }
-    }
-}
-
-extension ClusterReport.Peer {
-    /// The maximum age of the peer's writes that this node may lack; nil if the peer has never been heard from.
-    fileprivate var behindMilliseconds: Int64? {
-        health == "alive" || isStalled ? lagMilliseconds ?? silentMilliseconds : silentMilliseconds
-    }
 }
 
 private struct Metrics {
@@ -198,13 +176,16 @@ private struct Metrics {
         let peers = report.cluster.peers.filter(\.isPresent).map { (Self.labels([("peer", "\($0.node)")]), $0) }
         // For a peer that has never been heard from, count from startup.
         let uptime = report.nowMilliseconds - report.node.identity.startMilliseconds
+        let now = report.node.process.steadyMilliseconds()
         func seconds(_ milliseconds: Int64?) -> Double { Double(milliseconds ?? uptime) / 1000 }
         add(
             "a2_peer_up", "1 if the links to and from the peer are both up.",
             each: peers.map { ($0, $1.isLinked && !$1.isSilent ? 1 : 0) })
         add(
-            "a2_replication_lag_seconds", "How far this node is behind the peer.",
-            each: peers.map { ($0, seconds($1.behindMilliseconds)) })
+            "a2_replication_lag_seconds", "Age of the oldest write of the peer that this node may lack.",
+            each: peers.map {
+                ($0, seconds($1.lag?.milliseconds(at: now) ?? $1.lagMilliseconds ?? $1.silentMilliseconds))
+            })
         add(
             "a2_member_silent_seconds", "Time since the last message from the peer.",
             each: peers.map { ($0, seconds($1.silentMilliseconds)) })
@@ -242,6 +223,7 @@ private struct Metrics {
         add(
             "a2_takes_writes", "0 while the node rejects all writes.",
             node.shutGate == nil ? 1 : 0)
+        add("a2_ready", "1 while A2.READY succeeds.", node.serviceVerdict().obstacle == nil ? 1 : 0)
         add("a2_cluster_member", "0 while the node waits for a cluster or loads its data.", node.isLoading ? 0 : 1)
         add(
             "a2_cluster_conflicts_total", "Contacts with nodes that have another cluster id.",

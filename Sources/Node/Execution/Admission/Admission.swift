@@ -173,7 +173,16 @@ struct Admission {
             if node.isLoading, !flags.contains(.loading) { throw .loading }
             if let gate { throw .built(gate.text) }
         }
+        if flags.contains(.checksHealth), !isQueued { try checkHealth() }
         try checkMemory(combined, isOutOfMemory)
+    }
+
+    @inline(never)
+    private func checkHealth() throws(CommandError) {
+        guard !node.admitsPlainly(.write), node.shutGate != nil, let error = node.serviceVerdict().pingError else {
+            return
+        }
+        throw .built(error)
     }
 
     @inline(__always)
@@ -304,6 +313,7 @@ struct Admission {
     /// that side, and so may a node that the members no longer ask for its vote.
     @inline(__always)
     private func checkPhaseIsKnown(toForwardTo destination: Destination) throws(CommandError) {
+        guard flags.union(executed?.flags ?? []).mayWrite, !node.admitsPlainly(.write) else { return }
         var gate: WriteGate?
         switch destination {
         // The source can be reached before any member has had the chance to reveal a rollback.
@@ -312,7 +322,7 @@ struct Admission {
         case .keyspace: return
         default: if node.cluster.routing.isOutdated.load(ordering: .relaxed) { gate = node[gate: .recovery] }
         }
-        if let gate, flags.union(executed?.flags ?? []).mayWrite { throw .built(gate.text) }
+        if let gate { throw .built(gate.text) }
     }
 
     /// A script of another database must not change the copy.
@@ -369,14 +379,14 @@ struct Admission {
             if isBlocked, flags.contains(.managesUsers), session.pointee.access?.denial(command, arguments) == nil {
                 // A script must not be able to delay the revocation of its own user.
                 node.scripts.kill(ofUsers: arguments.words[2...])
-            } else if isBlocked || flags.contains(.reportsBusy), loop.isScriptOverdue,
+            } else if isBlocked || flags.contains(.checksHealth), loop.isScriptOverdue,
                 let kind = node.scripts.long.withLock({ $0?.kind })
             {
                 throw kind.busy
             }
             if isBlocked { return .node }
         }
-        if flags.contains(.reportsBusy), node.cluster.keyspaces.generation != 0, session.pointee.isAuthenticated,
+        if flags.contains(.checksHealth), node.cluster.keyspaces.generation != 0, session.pointee.isAuthenticated,
             !isQueued, let kind = node.scripts.overdueStrong?.kind
         {
             throw kind.busy

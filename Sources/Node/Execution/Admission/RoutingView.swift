@@ -73,7 +73,7 @@ public struct RoutingView: Equatable {
         var holders = [Holder(node: node.id, holdings.own)]
         // After a pause, a loop may run before the peer thread has noticed it.
         holders[0].isBehind = report.freshness != .current || now >= report.expiryMilliseconds
-        holders[0].isStalled = report.isStalled
+        holders[0].isStalled = report.stall != nil
         for peer in peers {
             let id = peer.node
             guard let holding = holdings.peers[id], !holders.contains(where: { $0.node == id }) else { continue }

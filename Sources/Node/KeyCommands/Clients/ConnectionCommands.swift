@@ -23,9 +23,11 @@ let connectionCommands: [Command] = [
         summary: "Selects RESP2 or RESP3 and describes the server. Can also log in and name the connection.",
         since: "6.0.0", group: "connection", handler: hello),
     Command(
-        name: "PING", arity: -1, flags: [.fast, .allowSubscriber, .reportsBusy, .informative], reach: .anyNode,
+        name: "PING", arity: -1, flags: [.fast, .allowSubscriber, .checksHealth, .informative], reach: .anyNode,
         arguments: "[message]",
-        summary: "Replies PONG, or with its argument, to show that the connection works.", since: "1.0.0",
+        summary:
+            "Replies PONG, or with its argument. A node that clients should leave replies with the error of a write.",
+        since: "1.0.0",
         group: "connection",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: ping),
     Command(

@@ -1,6 +1,7 @@
 /// The replicator's latest status report, which INFO, ROLE and A2.PEERS read from any event loop.
 import A2Base
 import A2Health
+import A2Membership
 import A2PeerWire
 
 public struct ClusterReport: Sendable {
@@ -14,7 +15,7 @@ public struct ClusterReport: Sendable {
         public var address = ""
         /// The peer's client address; empty if it has announced none.
         public var clientAddress = ""
-        /// Nil while there is no link from it.
+        /// Nil while there is no link with it.
         public var entrance: Entrance?
         /// "member", "joining", "left" or "expelled".
         public var membership = ""
@@ -26,9 +27,14 @@ public struct ClusterReport: Sendable {
         public var helper: UInt8?
         /// Why this node has no link to it; nil while there is one, and until the first attempt has failed.
         public var reason: String?
-        /// Replication lag from this peer, measured by heartbeats. Nil before the first heartbeat and while the
-        /// incoming link is not up.
+        /// The age of the oldest write of this peer that the node may lack. Nil if that is unknown, or the incoming link
+        /// is down.
         public var lagMilliseconds: Int64?
+        /// The same for any time, and also without a link.
+        public var lag: StreamLag?
+        public var fitness: FitnessReport?
+        /// It is heard again after a silence, and its writes have not had the time to arrive.
+        public var hasJustReturned = false
         /// The lead of its wall clock over this node's monotonic clock, less the delay of its last heartbeat.
         public var clockLeadMilliseconds: Int64?
         public var roundTripMilliseconds: Int64?
@@ -80,14 +86,20 @@ public struct ClusterReport: Sendable {
     /// Whether the node has the writes that the other holders accepted while it was away.
     public enum Freshness: Sendable {
         case behindSinceStart
-        /// The node was paused or cut off.
-        case behindSinceAbsence
+        /// The node was paused, or its disk was full or stuck.
+        case behindSinceOutage
+        /// With spread data only: the node was cut off.
+        case behindSinceSeparation
         case current
     }
 
-    /// The node's disk is stuck, or was a moment ago, and a peer can do its work.
-    public var isStalled = false
+    /// When the report was made.
+    public var monotonicMilliseconds: Int64 = 0
+    /// Set while the node leaves its work to its peers.
+    public var stall: StallCause?
     public var freshness = Freshness.current
+    /// After a start or a pause, the links may take until this monotonic time to tell how the peers are.
+    public var peersExpectedMilliseconds = Int64.min
     /// Without a newer report by this monotonic time, the process was paused, and peers may have taken its clients.
     public var expiryMilliseconds = Int64.max
     /// The name that peers know the node by.

@@ -1,6 +1,7 @@
 /// The state of replication as the peer thread publishes it for the loops.
 import A2Base
 import A2Health
+import A2Membership
 import Synchronization
 
 public struct ClusterStatus: ~Copyable, Sendable {
@@ -21,6 +22,15 @@ public struct ClusterStatus: ~Copyable, Sendable {
 
     public func withLock<Result: Sendable>(_ body: (inout ClusterReport) -> Result) -> Result {
         report.withLock { body(&$0) }
+    }
+
+    /// The report with the lags of this monotonic time. The peer thread may not have run for a while.
+    public func report(atMilliseconds now: Int64) -> ClusterReport {
+        var report = report.withLock { $0 }
+        for (index, peer) in report.peers.enumerated() where peer.lagMilliseconds != nil {
+            if let lag = peer.lag { report.peers[index].lagMilliseconds = lag.milliseconds(at: now) }
+        }
+        return report
     }
 
     /// The part of the backlog that a peer has not acknowledged, also while there is no link to it.

@@ -27,7 +27,8 @@ public struct SentinelView {
         let region = node.settings.text(.region)
         var own = node.entrance(for: localAddress, report, hasPeers: report.peers.contains(where: \.isPresent))
         // A node without a peer port has no seniority.
-        own.readyUnixMilliseconds = report.entrance?.readyUnixMilliseconds ?? (node.isReadyForClients ? 1 : 0)
+        own.readyUnixMilliseconds =
+            node.serviceVerdict().takesSentinelClients ? report.entrance?.readyUnixMilliseconds ?? 1 : 0
         members =
             [Member(number: node.id, isInRegion: true, entrance: own)]
             + report.peers.compactMap { peer in
@@ -48,9 +49,6 @@ public struct SentinelView {
 }
 
 extension Node {
-    /// A node that follows a Redis counts as ready, because all nodes then reject writes.
-    public var isReadyForClients: Bool { !isLoading && writeGate == nil && diskGate == nil }
-
     /// This node's address for a client: the one that its peers give out, or without peers the one that was dialled.
     public func entrance(for localAddress: String, _ report: ClusterReport, hasPeers: Bool) -> Entrance {
         (hasPeers ? report.entrance : nil) ?? entrance(at: (try? PeerAddress(localAddress))?.host ?? "127.0.0.1")

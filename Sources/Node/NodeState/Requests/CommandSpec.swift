@@ -64,8 +64,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let managesFunctions = CommandFlags(rawValue: 1 << 43)
     /// Allowed on a subscribed RESP2 connection.
     public static let allowSubscriber = CommandFlags(rawValue: 1 << 44)
-    /// PING: replies BUSY while a script is overdue, so that health checks notice it.
-    public static let reportsBusy = CommandFlags(rawValue: 1 << 45)
+    /// PING: replies BUSY while a script is overdue, and as `ServiceVerdict` says, so that health checks notice trouble.
+    public static let checksHealth = CommandFlags(rawValue: 1 << 45)
     /// Changes or depends on the state of its connection. Not available over HTTP, where users share connections.
     public static let stateful = CommandFlags(rawValue: 1 << 46)
     /// Changes nothing, but has no `readOnly` because it reads no keys.

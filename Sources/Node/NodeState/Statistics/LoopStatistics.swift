@@ -83,6 +83,12 @@ public final class LoopStatistics: Sendable {
         guard command?.pointee.flags.contains(.ofApplications) != false, !Self.routineCodes.contains(code) else {
             return
         }
+        // The node refuses a health check on purpose, and has a finding for the cause.
+        if command?.pointee.flags.contains(.checksHealth) == true,
+            ["MISCONF", "READONLY"].contains(where: { code.elementsEqual($0.utf8) })
+        {
+            return
+        }
         // A forwarded request does not name a user who may do everything.
         let name = user === User.unrestricted ? nil : user?.name
         let failure = CommandFailure(code: code, row: command?.pointee.index, user: name)

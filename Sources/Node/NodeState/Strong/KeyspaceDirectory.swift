@@ -139,18 +139,18 @@ extension Node {
         }
     }
 
-    /// The operator replaces the next voter as soon as this node is ready. Call once the node has the catalog.
-    var keyspaceObstacle: String? {
+    /// The operator replaces the next voter as soon as this node is ready. Until it has caught up, its catalog may lack keyspaces.
+    func keyspaceObstacle(hasCatalog: Bool) -> String? {
         if cluster.keyspaces.hasStarted.load(ordering: .relaxed) { return nil }
         let statuses = statusesOfOpenKeyspaces
         // A full disk can keep a folder from opening, and has a finding of its own.
         if statuses.contains(where: { $0 == nil }) {
             return diskGate == nil ? "LOADING This node is opening its strong keyspaces; see A2.KEYSPACE LIST" : nil
         }
-        if statuses.contains(where: { $0?.isRegainingVote == true }) {
+        if statuses.contains(where: { $0?.isCatchingUp == true }) {
             return "LOADING This node is catching up with its strong keyspaces; see A2.KEYSPACE LIST"
         }
-        cluster.keyspaces.hasStarted.store(true, ordering: .relaxed)
+        if hasCatalog { cluster.keyspaces.hasStarted.store(true, ordering: .relaxed) }
         return nil
     }
 }

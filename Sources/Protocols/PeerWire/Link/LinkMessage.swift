@@ -82,6 +82,8 @@ public enum LinkMessage: Equatable {
     case quorumQuestion(round: UInt64, partitions: PartitionSet, awaitsDisk: Bool = false)
     case quorumAnswer(QuorumAnswer)
     case spares(SpareMessage)
+    /// Sent on both links, at their start and whenever it changes, but only to a process that has sent `runs`.
+    case fitness(FitnessReport, unixMilliseconds: Int64)
 }
 
 public enum MessageKind: UInt8, Sendable, CaseIterable {
@@ -98,7 +100,7 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case quorumQuestion = 50
     case quorumAnswer
     case spares = 56
-    case floors, firstMembers
+    case floors, firstMembers, fitness
 }
 
 /// A queue for messages that are larger than a piece, or that must not overtake such a message.
@@ -273,6 +275,9 @@ extension Heartbeat {
         sign.shares = ShareReport()
         return sign
     }
+
+    /// Also true for the heartbeats of a new node that has neither a fence nor any data yet.
+    public var isSign: Bool { fenceTick == 0 && applied.isEmpty }
 }
 
 public struct AppliedFence: Equatable, Sendable {

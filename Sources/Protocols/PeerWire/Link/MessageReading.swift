@@ -62,6 +62,9 @@ extension LinkMessage {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: return handshake(kind, &reader)
         case .introduction: return reader.introduction().map { .introduction($0) }
         case .direct: return DirectGreeting(&reader).map { .direct($0) }
+        case .fitness:
+            let time = reader.zigzag()
+            return FitnessReport(&reader).map { .fitness($0, unixMilliseconds: time) }
         case .runs: return RunStatement(&reader).map { .runs($0) }
         case .frames:
             let position = reader.littleEndian(UInt64.self)

@@ -100,6 +100,9 @@ extension ByteBuffer {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: appendHandshake(message)
         case .introduction(let introduction): append(introduction)
         case .direct(let greeting): greeting.encode(to: &self)
+        case .fitness(let report, let unixMilliseconds):
+            append(zigzag: unixMilliseconds)
+            report.encode(to: &self)
         case .runs(let statement): statement.encode(to: &self)
         case .frames(let position, let frames):
             append(littleEndian: position)
@@ -429,6 +432,7 @@ extension LinkMessage {
         case .quorumQuestion: .quorumQuestion
         case .quorumAnswer: .quorumAnswer
         case .spares: .spares
+        case .fitness: .fitness
         case .firstMembers: .firstMembers
         case .floors: .floors
         }

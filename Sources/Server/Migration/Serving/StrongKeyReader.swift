@@ -99,10 +99,10 @@ final class StrongKeyReader {
             }
         }
         guard let tracking else { return }
-        // The option timeout closes idle clients.
+        // The option timeout closes idle clients. PING would fail while this node rejects writes.
         if now >= nextPingMilliseconds {
             nextPingMilliseconds = now + 500
-            _ = try ReplicaFailure.wrapping { try tracking.reply(to: .init(words: "PING")) }
+            _ = try ReplicaFailure.wrapping { try tracking.reply(to: .init(words: "CLIENT", "ID")) }
         }
         _ = try ReplicaFailure.wrapping { try tracking.receive() }
         for case .push(let parts) in tracking.takePushes() {

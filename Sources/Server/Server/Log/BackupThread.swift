@@ -141,7 +141,7 @@ final class BackupThread {
         let isFullDue =
             (writer == nil || now - lastFullMilliseconds >= milliseconds(.backupEverySeconds)
                 || request != servedRequest)
-            && node.startupObstacle == nil && now >= nextFullAttemptMilliseconds
+            && !node.isStarting && now >= nextFullAttemptMilliseconds
         let review = Result {
             try upkeep.reviewIfDue(isUrgent: isFullDue, currentID: writer?.index.id, unixMilliseconds: readClock())
         }

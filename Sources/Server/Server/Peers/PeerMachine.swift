@@ -36,6 +36,11 @@ protocol PeerMachine: ~Copyable {
     func notePausedForLog(link: Int)
     /// Whether input from this link could make the thread wait for a disk that has stopped.
     func wouldWaitForDisk(link: Int) -> Bool
+    /// Whether input from this link needs room in the log.
+    func bringsData(link: Int) -> Bool
+    /// Whether the machine wants the counters of this link's socket.
+    func watchesLoss(link: Int) -> Bool
+    func note(_ counters: PacketLoss.Counters, link: Int, _ now: Moment)
     /// The size of the unsent answers to a peer's requests. While it is too large, the peer is not read.
     func waitingByteCount(link: Int) -> Int
     mutating func takeActions() -> [PeerAction]
@@ -68,6 +73,9 @@ extension PeerMachine where Self: ~Copyable {
     func notePausedForLog(link: Int) {}
     func hasWaitingInput(link: Int) -> Bool { false }
     func wouldWaitForDisk(link: Int) -> Bool { false }
+    func bringsData(link: Int) -> Bool { true }
+    func watchesLoss(link: Int) -> Bool { false }
+    func note(_ counters: PacketLoss.Counters, link: Int, _ now: Moment) {}
     func waitingByteCount(link: Int) -> Int { output(link: link)?.pointee.count ?? 0 }
     var hasAllOwnWrites: Bool { true }
     func hasHandedOver(_ now: Moment) -> Bool { true }

@@ -26,6 +26,9 @@ extension PeerStack: PeerMachine where Locking == PartitionLocks {
     func noteSent(link: Int, byteCount: Int, _ now: Moment) { network.noteSent(link: link, byteCount: byteCount, now) }
     func notePausedForLog(link: Int) { network.notePausedForLog(link: link) }
     func wouldWaitForDisk(link: Int) -> Bool { network.wouldWaitForDisk(link: link) }
+    func bringsData(link: Int) -> Bool { network.bringsData(link: link) }
+    func watchesLoss(link: Int) -> Bool { network.watchesLoss(link: link) }
+    func note(_ counters: PacketLoss.Counters, link: Int, _ now: Moment) { network.note(counters, link: link, now) }
     func hasWaitingInput(link: Int) -> Bool { network.hasWaitingInput(link: link) }
     func waitingByteCount(link: Int) -> Int { network.waitingByteCount(link: link) }
     func isProved(link: Int) -> Bool { network.isProved(link: link) }

@@ -3,6 +3,7 @@
 /// A peer that does not read is no longer read once its pending output exceeds the limit, so it cannot request more.
 import A2Base
 import A2Membership
+import A2NodeState
 import A2OS
 import A2TLS
 import Synchronization
@@ -78,7 +79,10 @@ extension PeerThread where Machine: ~Copyable {
     private func updatePause(_ socket: PeerSocket) {
         let waiting = machine.waitingByteCount(link: socket.link)
         let bound = socket.isPaused ? options.bufferBytes / 2 : options.bufferBytes
-        let isLogBehind = shared.isLogBehind || machine.wouldWaitForDisk(link: socket.link)
+        // A full disk can last for hours, and the node has to know meanwhile whether a peer is better off.
+        let isLogBehind =
+            shared.isLogBehind && (shared.node.diskGate == nil || machine.bringsData(link: socket.link))
+            || machine.wouldWaitForDisk(link: socket.link)
         socket.isPaused = waiting > bound || socket.delayed.count > bound || isLogBehind
         if isLogBehind { machine.notePausedForLog(link: socket.link) }
     }
@@ -102,6 +106,18 @@ extension PeerThread where Machine: ~Copyable {
             } else {
                 updatePause(socket)
             }
+        }
+    }
+
+    /// This needs no timer, because the heartbeats cause several turns a second.
+    func sampleLoss() {
+        guard now.monotonicMilliseconds >= nextSampleMilliseconds else { return }
+        nextSampleMilliseconds = now.monotonicMilliseconds + PacketLoss.readingMilliseconds
+        for socket in orderedSockets where socket.isOpen && machine.watchesLoss(link: socket.link) {
+            guard let (sent, resent, acknowledged) = Socket.sendCounters(socket.descriptor) else { continue }
+            let counters = PacketLoss.Counters(
+                sentSegments: sent, resentSegments: resent, acknowledgedBytes: acknowledged)
+            machine.note(counters, link: socket.link, now)
         }
     }
 

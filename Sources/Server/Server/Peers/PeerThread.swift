@@ -45,6 +45,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     private var logEntriesSeen: UInt64 = 0
     /// Accepting failed for lack of descriptors, and is paused until this time.
     var deafUntilMilliseconds: Int64?
+    var nextSampleMilliseconds = Int64.min
     var refusals = LogLimiter(intervalMilliseconds: 10_000)
     private var noteCountSeen: UInt64 = 0
     private var phase = Phase.running
@@ -93,6 +94,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         while true {
             let seen = shared.node.backlog.end
             shared.wakeForClientEvents()
+            sampleLoss()
             let wanted = machine.turn(now)
             needsTurn = false
             if phase == .handingOver, machine.hasHandedOver(now) { sayGoodbye() }

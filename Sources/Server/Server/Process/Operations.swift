@@ -25,6 +25,7 @@ final class Operations {
     private var nextBeatMilliseconds: Int64
     private var nextHealthCheckMilliseconds: Int64 = 0
     private var nextCertificateLookMilliseconds: Int64 = 0
+    private var announcedStatus = ""
     private var clusterSettings = ClusterSettings()
     private var backupThread: Thread?
 
@@ -71,14 +72,22 @@ final class Operations {
             nextHealthCheckMilliseconds = now + 1000
             shared.node.sampleHealth(unixMilliseconds: SystemClock.wallMilliseconds)
         }
-        guard notify.isSupervised, startup.isWaiting else { return nextHealthCheckMilliseconds }
-        if let obstacle = shared.node.startupObstacle {
-            startup.wait(for: obstacle)
-        } else {
-            startup.end()
-            notify.send(.ready, .status("serving on " + addresses.joined(separator: ", ")))
+        guard notify.isSupervised else { return nextHealthCheckMilliseconds }
+        let obstacle = shared.node.serviceVerdict().obstacle
+        if startup.isWaiting, let obstacle, obstacle.cause == .starting {
+            startup.wait(for: obstacle.text)
+            return now + 50
         }
-        return now + 50
+        // A unit cannot stop being ready, and a restart would cure none of the other causes. Its status shows them.
+        let status = obstacle.map { "not ready: " + $0.text } ?? "serving on " + addresses.joined(separator: ", ")
+        if startup.isWaiting {
+            startup.end()
+            notify.send(.ready, .status(status))
+        } else if status != announcedStatus {
+            notify.send(.status(status))
+        }
+        announcedStatus = status
+        return nextHealthCheckMilliseconds
     }
 
     private func warnIfExposed() {

@@ -96,8 +96,8 @@ public enum OptionTable {
                 "Serve commands and the status page over HTTP. With no, only /metrics, /health and /ready are served."),
         OptionRow(
             .readyLagSeconds, section: "network", kind: .integer(natural), defaultText: "0", changeable: true,
-            summary: "Fail /ready if a peer lags or is unreachable for this many seconds. A network partition then "
-                + "fails the probe on both sides. 0 disables the check."),
+            summary: "Fail /ready while this node is more than this many seconds behind a peer that it hears, unless "
+                + "its peers lag as much. 0 disables the check."),
         OptionRow(
             .grpc, section: "network", kind: .text, defaultText: "",
             summary: "Address for gRPC clients, such as 127.0.0.1:50051."),

@@ -183,7 +183,7 @@ final class ChaosSchedule {
         for _ in 0..<60 {
             if session.run("A2.READY").problem?.hasPrefix("MISCONF") == true { return true }
             // Every node holds the partition of this tag.
-            _ = session.run("SET", "{a2}ballast", ballast)
+            if session.run("SET", "{a2}ballast", ballast).problem?.hasPrefix("MISCONF") == true { return true }
         }
         return false
     }

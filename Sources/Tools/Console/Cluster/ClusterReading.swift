@@ -163,7 +163,8 @@ public struct ClusterReading: Equatable {
         if case (.none, .none) = (seen, told) { return .unknown }
         let worst = LinkState.allCases.first { $0 != .up && ($0 == seen?.incoming || $0 == told?.outgoing) }
         var link = LinkReading(
-            state: worst.map { .impaired($0) } ?? .up, lagMilliseconds: worst == nil ? seen?.lagMilliseconds : nil,
+            state: worst.map { .impaired($0) } ?? .up,
+            lagMilliseconds: worst == nil || worst == .syncing ? seen?.lagMilliseconds : nil,
             pendingFrames: told?.pendingFrames, pendingBytes: told?.pendingBytes)
         if link.isCut { link.silentMilliseconds = seen?.silentMilliseconds ?? told?.silentMilliseconds }
         return link

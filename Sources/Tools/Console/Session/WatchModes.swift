@@ -64,7 +64,10 @@ enum WatchModes {
         while true {
             let started = SystemClock.monotonicNanoseconds
             let reply = try session.ask("PING")
-            if let error = reply.errorText { return session.fail(error, ExitStatus.negative) }
+            // A node that rejects writes answers with their error, and that is a round trip too.
+            if let error = reply.errorText, !["MISCONF ", "READONLY ", "LOADING "].contains(where: error.hasPrefix) {
+                return session.fail(error, ExitStatus.negative)
+            }
             figures.add(SystemClock.monotonicNanoseconds - started)
             let now = SystemClock.monotonicMilliseconds
             if isLive { session.output.append(painted: "\r\u{1B}[0K" + figures.text) }

@@ -32,9 +32,11 @@ extension NodeReading {
     var stateCell: ViewCell {
         func has(_ code: Finding.Code) -> Bool { findings.contains { $0.code == code } }
         return switch condition {
-        case .answering where isCutOff || has(.isolated): ViewCell("isolated", .bad)
+        // The members shut out a clone or an expelled node on purpose.
+        case .answering where (isCutOff || has(.isolated)) && !has(.writesRefused): ViewCell("isolated", .bad)
         case .answering where rejectsWrites: ViewCell("read-only", .warning)
-        case .answering where has(.notReady): ViewCell("loading", .warning)
+        case .answering where has(.notReady):
+            ViewCell(information["loading"] == "1" ? "loading" : "not ready", .warning)
         case .answering where has(.connectionsRefused): ViewCell("refusing", .bad)
         case .answering where findings.contains { $0.severity == .critical }: ViewCell("failing", .bad)
         case .answering: ViewCell("up", .good)

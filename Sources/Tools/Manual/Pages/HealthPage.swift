@@ -21,14 +21,22 @@ enum HealthPage {
     ]
 
     private static let readiness = [
-        "A node is ready once it has loaded its data, joined its cluster, and caught up with the peers that it "
-            + "reaches. It then notifies systemd, whose start timeout it extends until then. A new node waits for "
-            + "its peers, so start the first of several with systemctl start --no-block.",
-        "A2.READY and /ready also fail while the node rejects all writes or leaves the cluster, before the keyspaces "
-            + "of its option strong exist, and as ready-lag-seconds says. Overload, a network partition or a keyspace "
-            + "without a quorum is only a finding: removing such nodes from a load balancer would remove them all.",
-        "For the same reason, and so that clients can still delete keys, a node at maxmemory stays ready. A node "
-            + "whose disk is stuck is not ready if a peer can do its work. /health succeeds while all event loops "
+        "One verdict decides the replies of PING, A2.READY, /ready, the health service of gRPC and the lag-aware checks "
+            + "of failover clients, the node that the Sentinel port names, and the status that systemd shows.",
+        "A node is ready once it has loaded its data and its strong keyspaces, joined its cluster, and caught up with "
+            + "the peers that it reaches. It then notifies systemd, whose start timeout it extends until then. A new "
+            + "node waits for its peers, so start the first of several with systemctl start --no-block.",
+        "A node is not ready while it is expelled or refused, leaves the cluster, follows a Redis server, or lacks a "
+            + "keyspace of its option strong.",
+        "Other causes can strike all nodes at once. For these a node steps back only while it reaches a peer that is "
+            + "better off. From the worst to the mildest, they are: a stuck disk; a full disk or a wrong clock; "
+            + "catching up after its own crash, pause or disk fault; packet loss; and a lag beyond ready-lag-seconds. For "
+            + "five seconds after a start or a pause, a node that has not caught up assumes that there is such a peer.",
+        "A node stays ready when it loses its peers, is overloaded or at maxmemory, or has a keyspace without a quorum. "
+            + "These are only findings. A silent member does not count for ready-lag-seconds.",
+        "PING gets the error of a write while the node rejects writes and is not ready. So a node that catches up "
+            + "answers PONG, and so does one that follows a Redis server. A cluster's only member stays ready when its "
+            + "disk is full, but answers PING with MISCONF, as Redis does. /health succeeds while all event loops "
             + "respond.",
     ]
 

@@ -28,6 +28,8 @@ enum Fault: CaseIterable, Sendable {
     /// A region is cut off, or all its machines lose their power.
     case regionIsolation, regionLoss
     case brokenLink, resetConnections, slowLink, lossyLink, narrowLink
+    /// A fifth of all packets to and from the node are lost.
+    case lossyNode
     /// Single connections stall, so that what they carry is overtaken by all else.
     case lateMessages
     /// The node's connections break, and no peer can open a new one to it.
@@ -66,7 +68,7 @@ enum Fault: CaseIterable, Sendable {
     var parts: Set<Part> {
         switch self {
         case .isolation, .split, .overlappingSplit, .regionIsolation, .brokenLink, .resetConnections, .slowLink,
-            .lossyLink, .narrowLink, .lateMessages, .undialable:
+            .lossyLink, .narrowLink, .lossyNode, .lateMessages, .undialable:
             []
         case .stalledDisk, .slowDisk, .fullDisk: [.disk]
         case .clockStep: [.clock]
@@ -146,6 +148,7 @@ extension SimulatedCluster {
         case .split, .overlappingSplit: split(around: node, overlaps: fault != .split, milliseconds: milliseconds)
         case .brokenLink, .resetConnections, .slowLink, .lossyLink, .narrowLink, .lateMessages:
             disturbLink(of: node, with: fault, milliseconds: milliseconds)
+        case .lossyNode: losingPackets(of: [node], meanwhile: last)
         case .tightMemory: tightenMemory(of: node, milliseconds: milliseconds)
         case .memoryPressure: pressMemory(of: node, milliseconds: milliseconds)
         case .fullProcess: fillProcess(of: node, milliseconds: milliseconds)
@@ -277,7 +280,7 @@ extension SimulatedCluster {
     func pause(_ node: SimulatedNode, meanwhile: () -> Void) {
         disturbing(.outage, [node]) {
             node.process?.setPaused(true)
-            stalling(node, meanwhile)
+            if milliseconds(of: { stalling(node, meanwhile) }) >= 3000 { node.returnMilliseconds = nowMilliseconds }
             node.process?.setPaused(false)
         }
     }

@@ -46,6 +46,7 @@ extension Scenario {
         }
         // Busy clients of many workloads would make one run cost as much as ten others.
         if clients.count * layout.regions.reduce(0, +) > 12 { thinkMilliseconds = 300 }
+        if keepsCRDTKeys { clients.append(.readiness) }
     }
 
     func has(_ fault: Fault) -> Bool { faults.joined().contains { $0.fault == fault } }

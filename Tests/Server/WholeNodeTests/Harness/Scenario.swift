@@ -12,7 +12,7 @@ struct Scenario: Sendable {
         case ledger, quorum
         /// The clients of `a2 bench linearizable`.
         case linearizable
-        case counters, visibility, watch, leases, quotas, conversions, mixed, bulk, migration, backups
+        case counters, visibility, readiness, watch, leases, quotas, conversions, mixed, bulk, migration, backups
     }
 
     var layout: Layout
@@ -98,6 +98,7 @@ extension SimulatedCluster {
         case .accounts(let service): AccountWorkload(service, on: self)
         case .counters: CounterWorkload(on: self)
         case .visibility: VisibilityWorkload(on: self)
+        case .readiness: ReadinessWorkload(on: self)
         case .leases: LeaseWorkload(on: self)
         case .mixed: MixedWorkload(on: self)
         case .backups: BackupWorkload(on: self)

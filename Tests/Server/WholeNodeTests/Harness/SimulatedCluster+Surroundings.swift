@@ -73,6 +73,14 @@ extension SimulatedCluster {
         }
     }
 
+    func losingPackets(of lossy: [SimulatedNode], meanwhile: () -> Void) {
+        let links = lossy.flatMap { node in nodes.filter { $0 !== node }.map { Link(node.id, $0.id) } }
+        let affected = lossy.flatMap { paths($0) }
+        for path in affected { path.lossPercent = 20 }
+        disturbing(.slowness, links: links, meanwhile)
+        for path in affected { path.lossPercent = 0 }
+    }
+
     func delaying(_ paths: [SimNetwork.Path], microseconds: Int, _ body: () -> Void) {
         for path in paths { path.delayMicroseconds += microseconds }
         body()

@@ -27,6 +27,10 @@ final class SimulatedNode {
     var options: [String] = []
     /// Without the option peer, a node knows only the members on its disk.
     var hasSeeds = true
+    /// When its last process was started.
+    var startMilliseconds: Int64 = 0
+    /// The same, or when it has last come back from a pause that its peers could notice, or from a full disk.
+    var returnMilliseconds: Int64 = 0
     /// The periods in which it was paused, or its disk hung.
     var stalls: [ClosedRange<Int64>] = []
     /// Parts of the lines that faults allow it to log as errors.
@@ -246,6 +250,8 @@ final class SimulatedCluster {
 
     func start(_ node: SimulatedNode) {
         note("node \(node.id) starts")
+        node.startMilliseconds = nowMilliseconds
+        node.returnMilliseconds = nowMilliseconds
         if members.count < 3 { guarantees.startsWithoutThirdClock.append(nowMilliseconds) }
         let process = SimProcess(on: node.machine, mutations: mutations) { [self] in
             do {
@@ -269,6 +275,7 @@ final class SimulatedCluster {
             if line.contains("are refused and replication to this node is paused") {
                 guarantees.noteOnset(ofOutageOf: node.id, at: nowMilliseconds)
             }
+            if line.contains("again: writes are accepted") { node.returnMilliseconds = nowMilliseconds }
             expect(
                 !["impossible", "malformed"].contains(where: line.contains), "node \(node.id) rejects a peer: \(line)")
             guard line.hasPrefix("<3>") else { return }

@@ -226,7 +226,13 @@ struct Guarantees {
         let regions = placements(during: both.time).flatMap { [$0.regions[first.node], $0.regions[second.node]] }
         let hasOneHome =
             second.services.contains(.spread) ? Set(regions.compactMap(\.self)).count == 1 : first.node == second.node
-        if hasOneHome { return second.services.contains(.spread) ? excuse(forStaleAnswerTo: both) : nil }
+        if hasOneHome {
+            // Either of the two nodes may have used another home than the usual one.
+            let ofFirst = Request(
+                node: first.node, services: both.services, partitions: both.partitions, time: both.time)
+            guard second.services.contains(.spread) else { return nil }
+            return excuse(forStaleAnswerTo: both) ?? excuse(forStaleAnswerTo: ofFirst)
+        }
         let isRecent = second.time.lowerBound - first.time.upperBound <= Self.replicationMillisecondsMax
         return isRecent || disturbances.contains { $0.impairment.overlaps(both.time) } ? .recentWrite : nil
     }

@@ -98,7 +98,10 @@ extension PeerLink {
         var stateRequest: UInt64?
         /// The state received so far, if it is the base of an empty partition.
         var stagedBase: StagedBase?
-        var lagMilliseconds: Int64?
+        /// The monotonic times at which the peer made and sent its last heartbeat that was not just a sign of life.
+        var lastBeat: (madeMilliseconds: Int64, sentMilliseconds: Int64)?
+        /// The most by which the peer's wall clock led this node's monotonic clock when the link was opened.
+        var clockLeadMillisecondsMax: Int64?
         /// See `ClusterReport.Peer.clockLeadMilliseconds`.
         var clockLeadMilliseconds: Int64?
         /// The replicas that the peer counts; nil before its first heartbeat.

@@ -79,6 +79,8 @@ int a2_set_user_timeout(int socket, int milliseconds);
 // Limits the unsent data queued in the kernel.
 int a2_set_unsent_limit(int socket, int bytes);
 int a2_socket_error(int socket);
+int a2_tcp_counters(int socket, uint32_t *_Nonnull sent_segments, uint32_t *_Nonnull resent_segments,
+                    uint64_t *_Nonnull acknowledged_bytes);
 // "ip:port", IPv6 in brackets, into `text`; returns the length.
 int a2_local_address(int socket, char *_Nonnull text, size_t capacity);
 int a2_peer_address(int socket, char *_Nonnull text, size_t capacity);

@@ -1,0 +1,57 @@
+/// Measures the lag behind each peer on this node's monotonic clock, so that a wrong wall clock does not hide it.
+import A2Base
+import A2Membership
+import A2PeerWire
+
+extension Replicator {
+    private var heartbeatIntervalMilliseconds: Int64 {
+        HeartbeatPace.intervalMilliseconds(isBusy: false, memberCount: network.members.present.count, settings)
+    }
+
+    /// Call when a heartbeat arrives. It may have waited at its sender, and then on the way.
+    func date(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
+        guard !heartbeat.isSign, let peer = link.peerReplica else { return }
+        let sentUnixMilliseconds = min(max(heartbeat.unixMilliseconds, 0), 1 << 44)
+        let sent = now.monotonicMilliseconds - transitMilliseconds(of: heartbeat, sentUnixMilliseconds, link, now)
+        // The peer makes a heartbeat within one interval after it has sent the one before.
+        let earliest = link.receiving.lastBeat?.sentMilliseconds ?? link.openedMilliseconds
+        var made = min(sent, earliest + heartbeatIntervalMilliseconds)
+        // A fence tells the exact time, unless it is ahead of the peer's clock, or stands still.
+        let waited = sentUnixMilliseconds - Stamp(tick: heartbeat.fenceTick, replica: peer).unixMilliseconds
+        if heartbeat.fenceTick > 0, waited >= 0 { made = min(sent, max(sent - waited, earliest)) }
+        link.receiving.lastBeat = (made, sent)
+    }
+
+    /// The wall clocks give this time if they agree. Otherwise bounds limit their error: the heartbeat was at least as
+    /// late as it was slower than earlier ones, and it was sent after the fence of this node that it names.
+    private func transitMilliseconds(
+        of heartbeat: Heartbeat, _ sentUnixMilliseconds: Int64, _ link: PeerLink, _ now: Moment
+    ) -> Int64 {
+        let named = heartbeat.applied.first { $0.replica == replica }.map { Stamp(tick: $0.tick, replica: replica) }
+        var transit = now.unixMilliseconds - max(sentUnixMilliseconds, named?.unixMilliseconds ?? 0)
+        if let lead = link.receiving.clockLeadMillisecondsMax {
+            transit = min(transit, now.monotonicMilliseconds - (sentUnixMilliseconds - lead))
+        }
+        let linkAge = now.monotonicMilliseconds - link.openedMilliseconds
+        return min(max(transit, link.receiving.heartbeatDelay.delayMilliseconds), linkAge)
+    }
+
+    /// Call once all writes that precede the heartbeat are applied. So are those before any later one that has arrived.
+    func noteLag(after heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
+        guard !heartbeat.isSign, let peer = link.peerReplica, let made = link.receiving.lastBeat?.madeMilliseconds
+        else { return }
+        let interval = heartbeatIntervalMilliseconds
+        network.change(peer) {
+            let covered = max(made, $0.lag?.coveredMilliseconds ?? .min)
+            $0.lag = StreamLag(coveredMilliseconds: covered, intervalMilliseconds: interval, now)
+        }
+    }
+}
+
+extension PeerLink {
+    /// Call for a message that precedes all frames. It shows the peer's clock without the delay of a queue.
+    func noteFirstClockReading(unixMilliseconds: Int64, _ now: Moment) {
+        _ = receiving.heartbeatDelay.note(unixMilliseconds: unixMilliseconds, now)
+        receiving.clockLeadMillisecondsMax = min(max(unixMilliseconds, 0), 1 << 44) - openedMilliseconds
+    }
+}
