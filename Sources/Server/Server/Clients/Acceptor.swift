@@ -1,4 +1,6 @@
 /// Accepting connections: the first loop accepts, and hands each to the loop with the fewest clients.
+///
+/// Only one loop at a time can be in a sync of the log. If the first hangs there, the second accepts in its place.
 import A2Base
 import A2Commands
 import A2GRPC
@@ -27,6 +29,7 @@ struct Acceptor {
         shared = sockets.shared
         loopIndex = sockets.index
         self.listeners = listeners
+        if loopIndex == 0 { shared.listeners.withLock { $0 = listeners } }
     }
 
     /// Level-triggered: pending connections are reported until they are accepted.
@@ -44,8 +47,9 @@ struct Acceptor {
 
     mutating func replace(_ former: [Int32], with new: [Int32], _ poller: borrowing Poller) {
         pause(poller)
-        for listener in former { Socket.close(listener) }
         listeners = new + listeners.filter { !former.contains($0) }
+        shared.listeners.withLock { [listeners] in $0 = listeners }
+        for listener in former { Socket.close(listener) }
         resume(poller)
     }
 
@@ -69,7 +73,20 @@ struct Acceptor {
     mutating func accept(_ token: UInt64, _ poller: borrowing Poller, adopt: (Int32, UInt64, Bool) -> Void) {
         // The event may be older than `replace`.
         guard token - Self.firstToken < listeners.count else { return }
-        let listener = listeners[Int(token - Self.firstToken)]
+        accept(from: listeners[Int(token - Self.firstToken)], poller, adopt: adopt)
+    }
+
+    /// Whether this loop does the work of the first one.
+    var isStandingIn: Bool { loopIndex == 1 && shared.counters[0].hangsAtDisk }
+
+    /// Call at each tick while `isStandingIn`. The lock keeps the first loop from closing a listener meanwhile.
+    mutating func standIn(_ poller: borrowing Poller, adopt: (Int32, UInt64, Bool) -> Void) {
+        let shared = shared
+        shared.listeners.withLock { for listener in $0 { accept(from: listener, poller, adopt: adopt) } }
+    }
+
+    private mutating func accept(from listener: Int32, _ poller: borrowing Poller, adopt: (Int32, UInt64, Bool) -> Void)
+    {
         let counters = shared.counters[loopIndex]
         let descriptorEnd = shared.descriptors.clientDescriptorEnd
         for _ in 0..<Self.acceptsPerTurnMax {
@@ -153,11 +170,10 @@ struct Acceptor {
     }
 
     private func leastLoadedLoop() -> Int {
-        var best = 0
-        for candidate in 1..<max(shared.counters.count, 1)
-        where shared.counters[candidate].clients.load(ordering: .relaxed)
-            < shared.counters[best].clients.load(ordering: .relaxed)
-        {
+        func load(_ loop: Int) -> Int { shared.counters[loop].clients.load(ordering: .relaxed) }
+        var best = loopIndex
+        for candidate in shared.counters.indices
+        where load(candidate) < load(best) && !shared.counters[candidate].hangsAtDisk {
             best = candidate
         }
         return best

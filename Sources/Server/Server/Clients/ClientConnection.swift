@@ -90,6 +90,8 @@ struct ClientConnection: ~Copyable {
     var mayHaveInput = false
     /// In one of the loop's lists for this turn.
     var isReady = false
+    /// The client has sent some command that depends on the keys.
+    var hasUsedData = false
     var isScheduled = false
     /// A slot that was closed and reused in one turn is scheduled twice, and its output must not be sent twice.
     var isInSendBatch = false
@@ -267,5 +269,7 @@ extension ClientConnection {
     mutating func noteCommand(_ command: Command.Reference) {
         lastCommand = command
         commandCount &+= 1
+        let flags = command.pointee.flags
+        if flags.isDisjoint(with: [.loading, .informative]) || flags.contains(.readsAllKeys) { hasUsedData = true }
     }
 }

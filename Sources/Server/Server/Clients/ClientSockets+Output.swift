@@ -3,6 +3,7 @@ import A2Backlog
 import A2Base
 import A2Commands
 import A2Keyspace
+import A2Membership
 import A2NodeState
 import A2OS
 import A2RESP
@@ -67,6 +68,17 @@ extension ClientSockets {
         guard let durable = shared.log?.buffer.durablePosition else { return false }
         if connection.pointee.spendingPosition > durable { return true }
         return connection.pointee.replyPosition > durable && (syncsBeforeReply || exceedsLogSpace)
+    }
+
+    /// Whether a reply that only reads has to wait until all that it may have seen is durable.
+    @inline(__always)
+    func readsAwaitDisk(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
+        // On a full disk there are no local writes, and readers must not wait for peers' frames to become durable.
+        guard syncsBeforeReply, node.diskGate == nil else { return false }
+        // A probe has to learn that the disk hangs.
+        return connection.pointee.hasUsedData
+            || !node.persistence.withLock { $0.diskIsSlow }
+                && node.cluster.withLock { $0.stall != .stuckDisk }
     }
 
     /// Syncs the log for the replies awaiting sync, or leaves that to the log thread if it would block this loop for

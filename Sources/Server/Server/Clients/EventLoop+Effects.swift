@@ -256,9 +256,8 @@ extension EventLoop {
                 bytes: connection.pointee.unsentBytes - before, command, arguments, connection.session.pointee,
                 nowMilliseconds: executor.context.pointee.nowMilliseconds)
         }
-        // Everything that it wrote, in earlier turns too, or read must be durable before its reply. On a full disk
-        // readers do not wait.
-        if kept.hasWrites || sockets.syncsBeforeReply && node.diskGate == nil {
+        // Everything that it wrote, in earlier turns too, or read must be durable before its reply.
+        if kept.hasWrites || sockets.readsAwaitDisk(connection) {
             connection.pointee.replyPosition = node.backlog.end
         }
         resume(connection)

@@ -26,10 +26,11 @@ extension EventLoop {
             _ = shared.pausedUntil.compareExchange(expected: pausedUntil, desired: 0, ordering: .relaxed)
         }
         shared.log?.lookAtAge(now)
-        if index == 0 { shared.log?.reportSlowDisk(of: node, now) }
+        if index == 0 || acceptor.isStandingIn { shared.log?.reportSlowDisk(of: node, now) }
         if pausedUntil <= now, !holdsWrites, scheduler.isAwaited(.admissionChanged) { resumePaused() }
         reviewClients(awaiting: .peersAnswered)
         acceptor.tick(poller, nowMilliseconds: now)
+        if acceptor.isStandingIn { acceptor.standIn(poller) { sockets.adopt($0, $1, isInReserve: $2, poller) } }
         sockets.tick()
         finishClosing()
         if limits.sentinelPort != 0 { announceSentinelSwitch() }

@@ -325,8 +325,7 @@ final class EventLoop {
         noteSpending(connection)
         // One of the commands may have set the fsync policy to `always`.
         if let log = shared.log { sockets.syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed) }
-        // On a full disk there are no local writes, and readers must not wait for peers' frames to become durable.
-        if executor.context.pointee.framesWritten != framesBefore || sockets.syncsBeforeReply && node.diskGate == nil {
+        if executor.context.pointee.framesWritten != framesBefore || sockets.readsAwaitDisk(connection) {
             connection.pointee.replyPosition = node.backlog.end
         }
         if connection.output.pointee.hasOutput || connection.pointee.closesAfterReply

@@ -63,6 +63,8 @@ final class ProcessState: Sendable {
     let followerWakeUp: WakeUp
     let certificates: CertificateWatch
     let bound = Guarded<BoundListeners?>(nil)
+    /// All listeners for clients, as the first loop's `Acceptor` has them.
+    let listeners = Guarded<[Int32]>([])
     let replicationClients = ReplicationClients()
     let keyMigrator = KeyMigrator()
     /// Nil without peer-key-file.
@@ -125,7 +127,7 @@ final class ProcessState: Sendable {
         }
     }
 
-    /// The log, the tier or the return of free memory is so far behind that nothing more is read from peers.
+    /// The log, the tier or the return of free memory is so far behind that no more data is taken from peers.
     var isLogBehind: Bool {
         if node.memory.pressure == .holding { return true }
         guard let log else { return false }
@@ -236,4 +238,11 @@ final class Stop: Sendable {
     }
 
     var current: (kind: Request, reason: String) { request.withLock { $0 } }
+}
+
+extension LoopCounters {
+    var hangsAtDisk: Bool {
+        isAtDisk.load(ordering: .relaxed)
+            && tickMilliseconds.load(ordering: .relaxed) < SystemClock.monotonicMilliseconds - 500
+    }
 }
