@@ -7,7 +7,8 @@ extension EndToEnd {
             "A node works with the usual deployment tools",
             arguments: [
                 "gateway", "tokens", "smuggling", "metrics", "cluster_client", "package", "large_copy",
-                "careful_console", "unauthenticated_bodies", "links_only_read", "monitoring_only", "second_address",
+                "careful_console", "unauthenticated_bodies", "links_only_read", "monitoring_only", "failover_checks",
+                "second_address",
                 "bench_workloads", "slow_build", "explicit_plain_text",
             ])
         func steps(name: String) throws { try runSteps(name, of: "operation.py") }

@@ -92,6 +92,8 @@ def tokens():
     assert ask(node, "/incr/a", Authorization="Basic dTpwYXNz")[1] == {"result": 2}
     assert "NOPERM" in ask(node, "/incr/b", Authorization="Bearer u:pass")[1]["error"]
     assert [ask(node, path)[0] for path in ("/health", "/ready", "/metrics", "/info")] == [200, 200, 200, 401]
+    for path in "/v1/bdbs", "/v1/bdbs/1/availability":
+        assert ask(node, path)[0] == 401 and ask(node, path, Authorization="Basic dTpwYXNz")[0] == 200
 
 
 def unauthenticated_bodies():
@@ -152,9 +154,29 @@ def metrics():
     assert not missing, missing
     first.call("A2.LINK 2 BLOCK")
     until(lambda: samples()['a2_peer_up{peer="2"}'] == "0" and float(samples()['a2_replication_lag_seconds{peer="2"}']) > 1.5)
-    assert ask(first, "/ready")[0] == 200
     first.call("CONFIG SET ready-lag-seconds 1")
-    assert ask(first, "/ready")[0] == 503 and ask(first, "/health")[0] == 200
+    assert ask(first, "/ready")[0] == 200 and samples()["a2_ready"] == "1"
+
+
+def failover_checks():
+    """The requests of the lag-aware health checks of redis-py, Jedis, Lettuce and go-redis, and Upstash's token."""
+    first = serving()
+    second = serving(f"--peer 127.0.0.1:{first.peer_port}", 2)
+    until(lambda: first.call("A2.READY") == second.call("A2.READY") == b"OK")
+    (database,) = ask(first, "/v1/bdbs?fields=uid,endpoints", Host="localhost:1")[1]
+    assert database["uid"] == 1 and {"dns_name": "localhost", "addr": ["127.0.0.1"], "port": first.port} in database["endpoints"]
+    check = "/v1/bdbs/1/availability?extend_check=lag&availability_lag_tolerance_ms="
+    assert [ask(first, path)[0] for path in (check + "60000", check + "-1", "/v1/bdbs/2/availability")] == [200, 400, 404]
+    assert first.call("A2.LINK 2 DELAY 600") == b"OK"
+    until(lambda: ask(first, check + "300")[0] == 503)
+    assert ask(first, "/v1/local/bdbs/1/endpoint/availability")[0] == ask(first, "/health")[0] == 200
+
+    def with_token(node, command, token):
+        node.wire.request("POST", "/", json.dumps(command), {"Upstash-Sync-Token": token})
+        response = node.wire.getresponse()
+        return json.load(response), response.headers["Upstash-Sync-Token"]
+
+    assert with_token(first, ["GET", "k"], with_token(second, ["SET", "k", "v"], "")[1])[0] == {"result": "v"}
 
 
 def cluster_client():

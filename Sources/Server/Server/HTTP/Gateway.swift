@@ -5,26 +5,30 @@ import A2NodeState
 import A2RESP
 
 struct HTTPRoute {
+    /// Who may use a route. Only with `permittedUser` do the commands run as that user, and otherwise as
+    /// `UserDirectory.observer`.
+    enum Access { case permittedUser, anyUser, anyone }
+
     /// The other commands run only if this one succeeds: after a rejected MULTI they would run one by one.
     var opening: [[UInt8]]?
     let commands: [[[UInt8]]]
-    /// The route needs no password, and runs as `UserDirectory.observer`.
-    var isPublic = false
+    var access = Access.permittedUser
     /// The route changes nothing, although the flags of its commands do not say so.
     var onlyReads = false
     let respond: ([ReplyValue]) -> HTTPResponse
 
-    /// The same route, whose response also has a session token.
-    var returningToken: HTTPRoute {
-        HTTPRoute(opening: opening, commands: commands + [words("A2.TOKEN")]) { replies in
+    /// The same route, whose response also has a session token in this field.
+    func returningToken(in field: String) -> HTTPRoute {
+        guard access == .permittedUser else { return self }
+        return HTTPRoute(opening: opening, commands: commands + [words("A2.TOKEN")]) { replies in
             var response = respond(replies.dropLast())
-            if case .bulk(let token) = replies.last { response.token = token.text }
+            if case .bulk(let token) = replies.last { response.token = (field, token.text) }
             return response
         }
     }
 
     static func fixed(_ response: HTTPResponse) -> HTTPRoute {
-        HTTPRoute(commands: [], isPublic: true) { _ in response }
+        HTTPRoute(commands: [], access: .anyone) { _ in response }
     }
 }
 
@@ -36,20 +40,29 @@ enum Gateway {
 
     static func logIn(_ user: [UInt8], _ password: [UInt8]) -> [[UInt8]] { words("AUTH") + [user, password] }
 
+    /// The fields that carry a session token, and the value with which a client asks for its first one.
+    static let tokenFields = [(name: "A2-Token", first: "new"), (name: "Upstash-Sync-Token", first: "")]
+
     static func awaitToken(_ token: String) -> [[UInt8]] { words("A2.AWAIT", token, "2000") }
+
+    static func askReadiness(lagMillisecondsMax limit: Int64?) -> [[UInt8]] {
+        words("A2.READY") + (limit.map { words("LAG", "\($0)") } ?? [])
+    }
 
     static func isForMonitoring(_ request: HTTPRequest) -> Bool {
         words("metrics", "health", "healthz", "ready").contains(request.path.first ?? [])
     }
 
-    static func route(_ request: HTTPRequest, isHealthy: @autoclosure () -> Bool) throws(HTTPResponse) -> HTTPRoute {
+    static func route(
+        _ request: HTTPRequest, isHealthy: @autoclosure () -> Bool, endpoint: @autoclosure () -> FailoverRoutes.Endpoint
+    ) throws(HTTPResponse) -> HTTPRoute {
         let reads = request.method == "GET" || request.method == "HEAD"
         guard reads || request.method == "POST" || request.method == "PUT" else {
             throw HTTPResponse(.wrongMethod, error: "use GET, POST or PUT")
         }
-        let route = try find(request, reads: reads, isHealthy: isHealthy())
+        let route = try find(request, reads: reads, isHealthy: isHealthy(), endpoint: endpoint())
         // A link or an image makes a browser send a GET, but it cannot add an Authorization header.
-        if reads, request.fields["authorization"] == nil, !route.isPublic, !route.onlyReads,
+        if reads, request.fields["authorization"] == nil, route.access == .permittedUser, !route.onlyReads,
             !route.commands.allSatisfy(onlyReads)
         {
             throw HTTPResponse(.wrongMethod, error: "a GET without Authorization can only read: use POST")
@@ -65,7 +78,8 @@ enum Gateway {
     }
 
     private static func find(
-        _ request: HTTPRequest, reads: Bool, isHealthy: @autoclosure () -> Bool
+        _ request: HTTPRequest, reads: Bool, isHealthy: @autoclosure () -> Bool,
+        endpoint: @autoclosure () -> FailoverRoutes.Endpoint
     ) throws(HTTPResponse) -> HTTPRoute {
         if request.query.contains(Array("_token".utf8)) {
             throw HTTPResponse(
@@ -86,6 +100,7 @@ enum Gateway {
             return HTTPRoute(commands: [words("INFO"), words("A2.PEERS"), words("A2.HISTORY"), words("A2.HEALTH")]) {
                 HTTPResponse(json.outcomes($0))
             }
+        case "v1" where reads: return try FailoverRoutes.route(request, endpoint())
         case "stats" where request.path.count == 1: return report(words("INFO"), ServerReports.statistics)
         case "config" where request.path.count == 1 && request.query.isEmpty && request.body.isEmpty:
             return report(words("CONFIG", "GET", "*"), ServerReports.configuration)
@@ -118,7 +133,7 @@ enum Gateway {
     }
 
     private static func text(_ command: String, type: String) -> HTTPRoute {
-        HTTPRoute(commands: [words(command)], isPublic: true) { replies in
+        HTTPRoute(commands: [words(command)], access: .anyone) { replies in
             switch replies[0] {
             case .simple(let text), .bulk(let text): HTTPResponse(type: type, text)
             case let failure: HTTPResponse(.unavailable, ReplyJSON().outcome(failure))

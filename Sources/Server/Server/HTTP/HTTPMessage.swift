@@ -111,8 +111,8 @@ struct HTTPResponse: Error {
     let status: Status
     let type: String
     let body: [UInt8]
-    /// The reply of A2.TOKEN, for a request with the field A2-Token.
-    var token: String?
+    /// The reply of A2.TOKEN, for a request with one of `Gateway.tokenFields`.
+    var token: (field: String, value: String)?
 
     static let malformed = HTTPResponse(.badRequest, error: "not a valid HTTP/1.1 request")
 
@@ -135,7 +135,7 @@ struct HTTPResponse: Error {
         if type == StatusPage.response.type { output.append(StatusPage.policyField) }
         // Not Basic: a browser would keep the password, and add it to requests that other sites cause.
         if status == .unauthorized { output.append("WWW-Authenticate: Bearer\r\n") }
-        if let token { output.append("A2-Token: \(token)\r\n") }
+        if let token { output.append("\(token.field): \(token.value)\r\n") }
         if closes { output.append("Connection: close\r\n") }
         output.append("\r\n")
         if withBody { output.append(body) }

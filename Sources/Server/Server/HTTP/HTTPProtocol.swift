@@ -5,6 +5,7 @@ import A2Base
 import A2Commands
 import A2NodeState
 import A2OS
+import A2PeerWire
 import A2RESP
 
 final class HTTPProtocol: ClientProtocol {
@@ -108,7 +109,7 @@ final class HTTPProtocol: ClientProtocol {
         closes = head.closes
         wantsBody = head.method != "HEAD"
         if servesCommands || Gateway.isForMonitoring(head),
-            let route = try? Gateway.route(head, isHealthy: shared.allLoopsTurn), route.isPublic
+            let route = try? route(of: head), route.access == .anyone
         {
             loginState.notePublicService(atMilliseconds: SystemClock.monotonicMilliseconds)
             return awaitInput(.skipsBody(remainingBytes: head.bodyBytes, route))
@@ -120,6 +121,15 @@ final class HTTPProtocol: ClientProtocol {
             else { return awaitInput(.awaitsBody(head)) }
             start([Gateway.logIn(user, password)], .logsIn(head))
         } catch { refuse(head, with: error) }
+    }
+
+    private func route(of request: HTTPRequest) throws(HTTPResponse) -> HTTPRoute {
+        var endpoint: FailoverRoutes.Endpoint {
+            let host = (try? PeerAddress(session.pointee.localAddress))?.host ?? "127.0.0.1"
+            let entrance = shared.node.cluster.withLock { $0.entrance } ?? shared.node.entrance(at: host)
+            return FailoverRoutes.Endpoint(entrance: entrance, localHost: host)
+        }
+        return try Gateway.route(request, isHealthy: shared.allLoopsTurn, endpoint: endpoint)
     }
 
     private func refuse(_ head: HTTPRequest, with response: HTTPResponse) {
@@ -136,11 +146,15 @@ final class HTTPProtocol: ClientProtocol {
     private func run(_ request: HTTPRequest) {
         bodyBytes = request.bodyBytes
         do {
-            let route = try Gateway.route(request, isHealthy: shared.allLoopsTurn)
-            switch request.fields["a2-token"] {
-            case nil: open(route)
-            case "new": open(route.returningToken)
-            case let token?: start([Gateway.awaitToken(token)], .awaitsToken(route.returningToken))
+            let route = try route(of: request)
+            guard let field = Gateway.tokenFields.first(where: { request.fields[$0.name.lowercased()] != nil }),
+                let token = request.fields[field.name.lowercased()]
+            else { return open(route) }
+            let returning = route.returningToken(in: field.name)
+            if token == field.first {
+                open(returning)
+            } else {
+                start([Gateway.awaitToken(token)], .awaitsToken(returning))
             }
         } catch { respond(error) }
     }
@@ -150,7 +164,7 @@ final class HTTPProtocol: ClientProtocol {
     }
 
     private func run(_ route: HTTPRoute) {
-        if route.isPublic { session.pointee.logIn(as: shared.node.users.observer) }
+        if route.access != .permittedUser { session.pointee.logIn(as: shared.node.users.observer) }
         if route.commands.isEmpty { respond(route.respond([])) } else { start(route.commands, .runs(route)) }
     }
 
