@@ -52,6 +52,9 @@ static const unsigned char *const texts[] = {
     (const unsigned char[]){
 #embed "two-machines.txt" suffix(, 0)
     },
+    (const unsigned char[]){
+#embed "failover.txt" suffix(, 0)
+    },
 };
 
 const unsigned char *a2_guide_text(size_t index) { return index < sizeof texts / sizeof *texts ? texts[index] : NULL; }

@@ -77,8 +77,8 @@ def shows(output, expected):
 
 
 def perform(name, line, expected, status):
-    # These need a Kubernetes or HAProxy. The nightly runs their like, in kubernetes.py and two_machines.py.
-    if line.startswith(("helm ", "kubectl ", "cat haproxy")):
+    # These need a Kubernetes or HAProxy. The nightly runs their like, in kubernetes.py, two_machines.py and failover.py.
+    if line.startswith(("helm ", "kubectl ", "cat haproxy", "cat failover")):
         return
     host = machine(name)
     line, expected = translated(line, host), [host.local(each) for each in expected]
