@@ -59,6 +59,12 @@ struct Disturbance {
 
     var period: ClosedRange<Int64> { startMilliseconds...endMilliseconds }
 
+    /// The node that all links of such a half failure have in common.
+    var undialableNode: Int? {
+        guard kind == .halfFailure, links.count > 1 else { return nil }
+        return links.first?.ends.first { node in links.allSatisfy { $0.ends.contains(node) } }
+    }
+
     func involves(_ used: Set<Int>) -> Bool {
         nodes.contains(where: used.contains) || links.contains { $0.ends.isSubset(of: used) }
     }

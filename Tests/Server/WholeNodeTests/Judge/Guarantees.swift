@@ -312,12 +312,15 @@ extension Placement {
         min(layout.copies ?? .max, regions.values.count { $0 == region })
     }
 
-    /// The running members that a node reaches, directly or through one other.
+    /// The running members that a node reaches, directly or through one other that can be dialled.
     private func reach(of node: Int, _ faults: [Disturbance]) -> Set<Int> {
         let running = Set(regions.keys).subtracting(lostNodes).subtracting(faults.flatMap(\.nodes))
         let cut = Set(faults.filter { $0.kind == .cutLinks }.flatMap(\.links))
         let neighbours = running.filter { !cut.contains(Link(node, $0)) }
-        return running.filter { other in neighbours.contains { !cut.contains(Link($0, other)) } }
+        let helpers = neighbours.subtracting(faults.compactMap(\.undialableNode))
+        return running.filter { other in
+            neighbours.contains(other) || helpers.contains { !cut.contains(Link($0, other)) }
+        }
     }
 
     fileprivate func bridges(_ cut: Disturbance) -> Bool {
