@@ -58,6 +58,27 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A backup does not claim the partitions that left and came back between two shipments") func roundTrip() {
+        simulate(Layout(regions: [2], copies: 1, options: ["backup-log-seconds=40"])) { cluster in
+            func weigh(_ weight: Int) {
+                cluster.ask(cluster[2], "CONFIG SET weight \(weight)")
+                cluster.pass(milliseconds: 1000)
+                cluster.awaitPlacement()
+            }
+            weigh(0)
+            cluster.scheduleBackups()
+            cluster.pass(milliseconds: 2000)
+            cluster.store.trouble = (.away, 2)
+            weigh(100)
+            let time = cluster.moment()
+            weigh(0)
+            cluster.pass(milliseconds: 130_000)
+            let periods = cluster.restorablePeriods(in: cluster.store)
+            cluster.expect(!periods.contains { $0 ~= time }, "a time without half of the keys is offered")
+            cluster.expect(periods.contains { $0.upperBound > time }, "no later time is offered")
+        }
+    }
+
     @Test("A restart leaves no gap") func restart() {
         simulate(single) { cluster in
             cluster.scheduleBackups()

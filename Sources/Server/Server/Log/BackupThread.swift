@@ -43,6 +43,8 @@ final class BackupThread {
     private var indexMissingSinceMilliseconds: Int64?
     /// The full backup may need a retired folder that its predecessor has shipped.
     private var isSendingFull = false
+    /// The partitions that the node has held since its last shipment, and those of them that it has not held throughout.
+    private var partitions = (held: PartitionSet(), interrupted: PartitionSet())
     private var warnings = LogLimiter(intervalMilliseconds: 60_000)
 
     /// By then a node has measured the clocks of its peers, and has their reports of health.
@@ -88,6 +90,7 @@ final class BackupThread {
         while true {
             let (request, settings) = instructions()
             noteLostHistory()
+            partitions.interrupted.formUnion(partitions.held.subtracting(presentPartitions))
             do {
                 try turn(request: request, destination: destination(in: settings))
                 MachineFacts.pause(milliseconds: 100)
@@ -298,9 +301,11 @@ final class BackupThread {
             }
             current.index.intervalMilliseconds = milliseconds(.backupLogSeconds)
             noteKeys(in: &current.index, unixMilliseconds: time)
+            let held = presentPartitions
             try current.ship(untilUnixMilliseconds: time, scope: observeScope(), clock: clock) {
                 save(.sending(id: $0.id, shipmentCount: $0.shipmentCount))
             }
+            partitions = (held, PartitionSet())
         } catch let error as StorageError where error.isCorruption {
             return abandon(reason: error.withoutAdvice)
         } catch BackupFailure.damaged(let reason) { return abandon(reason: reason) }
@@ -328,6 +333,11 @@ final class BackupThread {
         }
     }
 
+    private var presentPartitions: PartitionSet {
+        let holding = node.cluster.holdings.view.own
+        return holding.takingClients.union(holding.complete)
+    }
+
     private func observeScope() -> BackupScope {
         var scope = BackupScope()
         _ = readClock()
@@ -336,9 +346,10 @@ final class BackupThread {
         scope.uncertaintyMilliseconds = reading.uncertaintyMilliseconds
         // A node that was removed no longer receives the cluster's writes.
         guard node[gate: .barred] == nil, node[gate: .membershipInDoubt] == nil else { return scope }
-        let holding = node.cluster.holdings.view.own
         let peers = peers
-        scope.partitions = holding.takingClients.union(holding.complete)
+        // A partition that has left and come back counts as moving, because the earlier observation has it.
+        scope.partitions = presentPartitions.subtracting(partitions.interrupted)
+        partitions.held.formUnion(scope.partitions)
         let entries = node.cluster.keyspaces.contents.catalog.entries
         scope.allKeyspaces = entries.filter(\.holdsKeys).map(\.id.description)
         scope.endedKeyspaces = entries.filter { $0.isDropped || $0.isReturned }.map(\.id.description)
