@@ -62,7 +62,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         case .wasSuspected where network.holdings.isSpread: fallBehind(.behindSinceSeparation)
         case .linkClosed(_, wasCurrent: true), .peerDied:
             noteSeparation()
-            // What that peer has not sent yet has to come from the others.
+            // The lost peer's unsent writes have to be fetched from the other members.
             if isBehind, !network.holdings.isSpread { compareAgain() }
         case .versionsAnswered(let answer, let link):
             guard let peer = link.peerReplica, questions[peer]?.round == answer.round else { return }

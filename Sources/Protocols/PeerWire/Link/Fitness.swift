@@ -42,8 +42,8 @@ public struct Fitness: Equatable, Sendable {
 
 public struct FitnessReport: Equatable, Sendable {
     public var own: Fitness
-    /// What the sender knew of the receiver. A node steps back only for a peer that was better off after it had
-    /// learned of the node's trouble, so two nodes that fail at the same moment never make way for each other.
+    /// The receiver's fitness, as the sender last received it. A node steps back only for a peer that has echoed its
+    /// impairment, so two nodes that fail at the same moment never make way for each other.
     public var echo: Fitness
     /// The sender often has to send packets to the receiver again.
     public var seesLoss = false

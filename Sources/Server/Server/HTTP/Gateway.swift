@@ -5,7 +5,7 @@ import A2NodeState
 import A2RESP
 
 struct HTTPRoute {
-    /// Who may use a route. Only with `permittedUser` do the commands run as that user, and otherwise as
+    /// The login that a route requires. With `permittedUser` the commands run as the client's user, and otherwise as
     /// `UserDirectory.observer`.
     enum Access { case permittedUser, anyUser, anyone }
 
