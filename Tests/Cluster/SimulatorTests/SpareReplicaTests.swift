@@ -93,6 +93,15 @@
             #expect(table.entries.filter { $0.status == .expelled }.map(\.node) == [rows[1].node])
         }
 
+        @Test(
+            "The spares outlast seven lost disks in any order",
+            arguments: [[1, 1, 0, 0, 1, 1, 0], [1, 1, 1, 0, 1, 0, 0]])
+        func anyOrder(losers: [Int]) {
+            let scenario = trio()
+            scenario.crash(2)
+            #expect(Set(losers.map { crash($0, losesDisk: true, scenario) }).count == 7)
+        }
+
         @Test("When the spares are used up, a node names the absent member, and its return restores the pool")
         func exhaustion() {
             let scenario = trio()

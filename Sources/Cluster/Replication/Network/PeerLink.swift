@@ -53,6 +53,8 @@ final class PeerLink {
     var offer: Offers.Role?
     /// The peer is in another region.
     var isRemote = false
+    /// Whether the peer has a data directory. Known only on a link that this node has dialled.
+    var isPeerDurable = false
     var relayOutbox = RelayOutbox()
     let relayInbox = RelayInbox()
     var isClosing = false

@@ -160,6 +160,7 @@ extension PeerNetwork {
             link.handshake = handshake(.acceptor)
             link.helper = hello.claims.helper
         }
+        if case .challenge(let challenge) = message { link.isPeerDurable = challenge.claims.isDurable }
         if case .runs(let statement) = message { return receive(statement, link, now) }
         guard checkRuns(before: message, link, now) else { return }
         let dialled = link.handshake.dialled

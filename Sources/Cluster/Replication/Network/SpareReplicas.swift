@@ -36,7 +36,7 @@ final class SpareReplicas: PeerProtocol {
     /// The ids that this node is collecting, and that no answer has listed.
     private var wanted: Set<Replica> = []
     private var giftMark: UInt64
-    /// The nodes that have had a gift since all members were last linked. One that keeps losing its disk gets single ids.
+    /// The nodes that have had a gift since all members were last linked.
     private var supplied: Set<UInt8> = []
     private var isNeeded = false
 
@@ -185,9 +185,12 @@ final class SpareReplicas: PeerProtocol {
         }
     }
 
+    /// A node with a directory gets half, so that the pool outlives this node's disk too. A node without one loses its
+    /// spares at each crash, so it gets single ids from its second request on.
     private func give(to node: UInt8, _ link: PeerLink) {
         probe("a member gives away spare replica ids")
-        let gift = Array(spares.prefix(supplied.insert(node).inserted ? (spares.count + 1) / 2 : 1))
+        let getsHalf = supplied.insert(node).inserted || link.isPeerDurable
+        let gift = Array(spares.prefix(getsHalf ? (spares.count + 1) / 2 : 1))
         network.spares.removeFirst(gift.count)
         if !faults.contains(.keepsGivenSpares) { network.keepCluster() }
         link.send(.spares(.gift(gift)))

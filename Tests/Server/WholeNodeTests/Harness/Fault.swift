@@ -375,8 +375,10 @@ extension SimulatedCluster {
         }
     }
 
+    /// Beside a dead member the spare replica ids last for seven lost disks, and one fault loses up to three.
     var survivesDiskLoss: Bool {
         layout.copies != 1 && members.count > (layout.hasKeyspace ? 2 : 1) && (!layout.hasKeyspace || lostNodes.isEmpty)
+            && disksLostBesideDeadMember + 3 <= 7
     }
 
     func replace(_ node: SimulatedNode) {

@@ -72,6 +72,7 @@ final class SimulatedCluster {
     var expectedErrors: [String] = []
     /// Members that are dead for good, and were not expelled.
     var lostNodes: [SimulatedNode] = []
+    var disksLostBesideDeadMember = 0
     /// The numbers of the calls of `changingPlacement` and of `calmly` that are under way.
     var placementChangeCount = 0
     var calmCount = 0
@@ -218,6 +219,7 @@ final class SimulatedCluster {
     }
 
     func replaceDisk(of node: SimulatedNode) {
+        if !lostNodes.isEmpty { disksLostBesideDeadMember += 1 }
         node.machine.disk = SimDisk(seed: newSeed(), revealsCopies: true)
         try? node.machine.disk.makeDirectory("/tmp", permissions: 0)
         node.machine.disk.setBytes(Array("the secret of a simulated cluster".utf8), of: "/secret")
