@@ -139,6 +139,22 @@ private let regions = Layout(regions: [1, 1, 1])
         }
     }
 
+    @Test("The node that runs a switch leaves only after it", arguments: [false, true])
+    func leaveDuringSwitch(wasSwitched: Bool) {
+        simulate(Layout()) { cluster in
+            let story = MoveStory(cluster, hasKeyspace: false)
+            story.stopClients()
+            story.turn(toSwitched: wasSwitched)
+            cluster.delaying(cluster.paths(cluster[1]), microseconds: 50_000) {
+                story.begin()
+                story.awaitPhase(wasSwitched ? "draining" : "freezing")
+                cluster.leave(cluster[1], losesPower: false)
+            }
+            cluster.expect("INCR after", at: 2, gives: "1")
+            story.end()
+        }
+    }
+
     @Test("Clients see no error on the way there, back, and there again", arguments: [regions, Layout(copies: 2)])
     func thereAndBack(layout: Layout) {
         simulate(layout) { cluster in

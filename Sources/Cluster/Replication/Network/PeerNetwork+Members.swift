@@ -50,6 +50,8 @@ extension PeerNetwork {
 
     /// Whether leaving would cost no copy that a plan asks for. The last node of a region takes its copies with it.
     var isDrained: Bool {
+        // A2.LEAVE checks this too, but another client may have begun the switch since.
+        if node.runsSwitch { return false }
         let held = holdings.own.held.subtracting(PartitionSet(Placement.sharedPartition))
         let others = members.present.filter { $0.node != nodeID }
         guard holdings.isSpread, !held.isEmpty else { return true }

@@ -266,6 +266,9 @@ private func leave(_ call: inout Invocation) throws(CommandError) {
     if call.node.cluster.holdings.isSpread, call.node.cluster.source.report.order?.node == call.node.id {
         throw .fixed("ERR This node follows a Redis server for the cluster: finish a2 migrate, or run REPLICAOF NO ONE")
     }
+    if call.node.runsSwitch {
+        throw .fixed("TRYAGAIN This node runs a switch of a2 migrate: wait until that has ended")
+    }
     call.ask(.leave)
 }
 

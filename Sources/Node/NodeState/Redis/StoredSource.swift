@@ -262,3 +262,12 @@ extension Node {
         }
     }
 }
+
+extension Node {
+    /// Whether this node decides a switch from Redis, or back. The members hold their clients until it has.
+    public var runsSwitch: Bool {
+        let report = cluster.source.report
+        guard report.order?.node == id, let migration = report.migration else { return false }
+        return migration.phase != .forwarding || report.progress.request != nil
+    }
+}
