@@ -22,7 +22,7 @@ let modules: [Module] = [
 
     .swift("Support/Base", .pure, .hot, uses: ["CIntrinsics", "CCrypto"]),
     .swift("Support/Options", .pure, .cold, uses: ["Base"]),
-    .swift("Support/OS", .system, .hot, uses: ["Base", "CLinux"]),
+    .swift("Support/OS", .system, .hot, uses: ["Base", "CLinux", "CIntrinsics"]),
     .swift("Support/Uring", .system, .hot, uses: ["Base", "CUring"]),
     .swift("Support/Gzip", .pure, .cold, uses: ["CZlib"]),
     .swift("Support/Zstd", .pure, .hot, uses: ["Base", "CZstd"]),

@@ -247,7 +247,7 @@ public final class CatalogKeeper {
         guard isDurable else { return }
         if !exchange(&progress.isPosted, with: true) {
             if entry.isOpen, let first = entry.firstVoters, let definition = entry.definition {
-                inputs.append(.open(entry.id, first: first, label: definition.encoded))
+                if !node.skips(entry) { inputs.append(.open(entry.id, first: first, label: definition.encoded)) }
             } else {
                 inputs.append(.drop(entry.id, keepsFolder: entry.isSuperseded))
             }

@@ -42,7 +42,11 @@ public final class Runner {
                 state?.definition ?? executor.node.cluster.keyspaces.contents.catalog[id]?.definition
                 ?? KeyspaceDefinition(name: "dropped", database: 0, prefix: [])
             replaceCopy(by: HostedKeyspace(id, definition, executor))
-        case .runner(_, let order): try hosted?.follow(order, now, snapshotBucketsMax: snapshotBucketsMax)
+        case .runner(_, let order):
+            guard let hosted else { return }
+            try Activity.inKeyspace(hosted.state.definition.name) { () throws(ReplayFailure) in
+                try hosted.follow(order, now, snapshotBucketsMax: snapshotBucketsMax)
+            }
         case .received(let bytes, let sender):
             guard let request = bytes.withView({ StrongRequest(decoding: $0) }) else { return }
             hosted?.receive(
@@ -60,7 +64,7 @@ public final class Runner {
     public func step(_ now: Moment, with executor: RequestExecutor) {
         hosted?.runner = executor
         executor.node.memory.refresh(&executor.context.pointee.access)
-        hosted?.step(now)
+        if let hosted { Activity.inKeyspace(hosted.state.definition.name) { hosted.step(now) } }
         executor.leave()
     }
 }

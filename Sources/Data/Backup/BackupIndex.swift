@@ -92,6 +92,8 @@ public struct BackupIndex: Sendable {
     /// The ids of the node keys that the node knew, and when it learned that one was revoked.
     public var knownKeys: [String] = []
     public var revokedKeys: [String: Int64] = [:]
+    /// The writes that the node skips. Earlier backups contain them too, and cannot know that.
+    public var skippedWrites: [Culprit] = []
     /// Retention has begun to delete its objects.
     public var isExpired = false
     /// Each applies after its time. Ascending.
@@ -155,6 +157,12 @@ public struct BackupIndex: Sendable {
         scopes.removeAll { $0.afterUnixMilliseconds >= time }
     }
 
+    /// Whether these keys can read the backup, and show that its index is unchanged.
+    func isAuthentic(by keys: [KeyPair]) -> Bool {
+        do { _ = try key(among: keys) } catch { return false }
+        return true
+    }
+
     /// With any key given, an unencrypted backup is refused, because anyone could have put it into the store.
     func key(among keys: [KeyPair]) throws -> KeyPair? {
         if keyID.isEmpty, keys.isEmpty { return nil }
@@ -197,6 +205,7 @@ extension BackupIndex {
             "keyspace-snapshots": .object(
                 keyspaceSnapshots.sorted(by: <).map { JSONValue.Member($0, .integer(Int64(clamping: $1))) }),
             "ended-keyspaces": .list(endedKeyspaces.map { .text($0) }),
+            "skipped-writes": .list(skippedWrites.map { .text($0.value) }),
             "signer": keys.signing.map { .text($0.publicKey.text) } ?? .null,
             "known-keys": .list(knownKeys.map { .text($0) }),
             "revoked-keys": .object(revokedKeys.sorted(by: <).map { JSONValue.Member($0, .integer($1)) }),
@@ -239,6 +248,9 @@ extension BackupIndex {
             keyspaceSnapshots[member.name] = UInt64(figure(member.value))
         }
         endedKeyspaces = json["ended-keyspaces"]?.listItems.compactMap(\.string) ?? []
+        skippedWrites = (json["skipped-writes"]?.listItems ?? []).compactMap {
+            Culprit(option: "skip-write", value: $0.string ?? "")
+        }
         knownKeys = json["known-keys"]?.listItems.compactMap(\.string) ?? []
         for member in json["revoked-keys"]?.members ?? [] { revokedKeys[member.name] = figure(member.value) }
         signer = json["signer"]?.string.flatMap(PublicKey.init(text:))

@@ -2,6 +2,7 @@
 ///
 /// Every snapshot has the public key of the backups, so that key proves little. But each backup lists the node keys that
 /// its node knew, and no member has ever known the key of a forger.
+import A2Base
 
 struct BackupTrust {
     private let backups: [BackupIndex]
@@ -82,4 +83,10 @@ extension BackupIndex {
 extension BackupTimeline {
     /// Why a source of the point may be forged; nil if none is.
     public func objection(to point: RestorePoint) -> String? { trust.objection(to: point.sources) }
+
+    /// Those of all nodes. A forged index must not make a restore leave out writes.
+    public func skippedWrites(keys: [KeyPair]) -> [Culprit] {
+        backups.filter { !$0.skippedWrites.isEmpty && $0.isAuthentic(by: keys) && trust.objection(to: [$0]) == nil }
+            .flatMap(\.skippedWrites)
+    }
 }

@@ -38,6 +38,7 @@ public final class Node: Sendable {
     public let indexes = IndexDirectory()
     public let health = HealthMonitor()
     public let parked = ParkedPartitions()
+    public let quarantine = Quarantine()
 
     private let gates = Guarded(WriteGates())
     /// The latest status of the write-ahead log and the snapshots.

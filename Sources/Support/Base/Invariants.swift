@@ -21,6 +21,7 @@ public enum Invariants {
                 return observer.handler("violated invariant: \(message) (\(file):\(line))")
             }
         #endif
+        Activity.noteViolation(file: file, line: line)
         // An optimized precondition would drop the message.
         fatalError("violated invariant: \(message). Please report this bug", file: file, line: line)
     }

@@ -6,6 +6,10 @@ open class SimulationHooks {
     public var hasSmallLimits = false
     /// Gets the name of each `probe`, on the thread that has reached it.
     public var onProbe: (StaticString) -> Void = { _ in }
+    /// See `trapOnPoison`.
+    public var poison: Poison?
+    /// Takes the place of the handler of fatal signals.
+    public var onTrap: () -> Void = {}
     private let mutations: Mutations
     private let letOthersRun: () -> Void
     private var heldLocks: [UnsafeRawPointer] = []
@@ -43,6 +47,25 @@ open class SimulationHooks {
 @inline(always)
 public func workLimit(_ usual: Int, small: Int) -> Int {
     SimulationHooks.current?.hasSmallLimits == true ? small : usual
+}
+
+/// Stands for a bug: a simulated process crashes when it works on these bytes.
+public struct Poison: Sendable {
+    public enum Carrier: Sendable { case frame, nameInState }
+
+    public let bytes: [UInt8]
+    public let carrier: Carrier
+
+    public init(_ text: String, in carrier: Carrier = .frame) {
+        bytes = Array(text.utf8)
+        self.carrier = carrier
+    }
+}
+
+@inline(always)
+public func trapOnPoison(in bytes: ByteView, _ carrier: Poison.Carrier) {
+    guard let hooks = SimulationHooks.current, let poison = hooks.poison, poison.carrier == carrier else { return }
+    if bytes.raw.indices.contains(where: { bytes.raw[$0...].starts(with: poison.bytes) }) { hooks.onTrap() }
 }
 
 /// The rules that a simulated process leaves out, so that a test can show that each is needed.

@@ -98,6 +98,21 @@ extension Stamp: CustomStringConvertible {
     public var description: String {
         isZero ? "0" : "\(unixMilliseconds)+\(counter)@\(replica)"
     }
+
+    /// Reads a `description`.
+    public init?(text: String) {
+        let parts = text.split { $0 == "+" || $0 == "@" }
+        if parts.count == 3, let milliseconds = Int64(parts[0]), let counter = UInt64(parts[1]),
+            let replica = UInt16(parts[2]), Self.epochMilliseconds..<Self.epochMilliseconds + 1 << 42 ~= milliseconds,
+            counter < 1 << Self.counterBits, replica < Replica.countMax
+        {
+            let tick = UInt64(milliseconds - Self.epochMilliseconds) << Self.counterBits | counter
+            self.init(tick: tick, replica: Replica(rawValue: replica))
+        } else {
+            self = .zero
+        }
+        guard description == text else { return nil }
+    }
 }
 
 /// The hybrid logical clock of one partition. It never falls behind wall time or any observed stamp. Counter overflow

@@ -51,7 +51,9 @@ public final class Thread: Sendable {
         let start = Unmanaged<Start>.fromOpaque(argument).takeRetainedValue()
         nameCurrent(start.name)
         if let core = start.core { _ = a2_thread_set_core(Int32(truncatingIfNeeded: core)) }
+        a2_crash_prepare_thread()
         start.body()
+        a2_crash_release_thread()
         return nil
     }
 

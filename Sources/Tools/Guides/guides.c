@@ -35,6 +35,9 @@ static const unsigned char *const texts[] = {
 #embed "undo.txt" suffix(, 0)
     },
     (const unsigned char[]){
+#embed "crashes.txt" suffix(, 0)
+    },
+    (const unsigned char[]){
 #embed "strong.txt" suffix(, 0)
     },
     (const unsigned char[]){

@@ -25,6 +25,21 @@ def trust_cluster():
         f"tls-cert-file {files}/node.crt tls-key-file {files}/node.key tls-replication yes")
 
 
+def crash_twice(key, name):
+    host, author = machine(name), machine("eu")
+    author("a2 console WAIT 1 0")
+    host("a2 console SHUTDOWN")
+    until(lambda: not host.processes())
+    host.environment |= poisoned()
+    start = f"a2 serve >> {host.state}/a2.log 2>&1"
+    host(start + " &")
+    author("a2 cluster status --wait 60s")
+    author(f"a2 console SET {key} '{POISON}'")
+    until(lambda: not host.processes())
+    host(start, status=5)
+    replacements["WRITE"] = re.search(r"--skip-write (\S+)`", host(f"tail -n 1 {host.state}/a2.log"))[1]
+
+
 # A line in parentheses, and the function that stages it.
 EVENTS = {
     r"a cluster of (.+) is running": lambda names: cluster(*re.split(", | and ", names)),
@@ -34,6 +49,7 @@ EVENTS = {
     r"a Redis server is running as (\S+)": start_old_redis,
     r"the old server has the password and certificate of the cluster": trust_cluster,
     r"all machines have mounted (\S+)": lambda path: replacements.update({path: tempfile.mkdtemp(dir=os.getcwd())}),
+    r"a write to (\S+) has crashed (\w+) twice": crash_twice,
     r"the network is repaired": lambda: [set_links(name, "UP") for name in list(machines)],
 }
 

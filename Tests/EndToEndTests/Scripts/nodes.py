@@ -56,6 +56,16 @@ def stall_disk(variable):
     os.environ.update({"LD_PRELOAD": os.path.abspath("still.so"), variable: "still"})
 
 
+# As in poisoned_copy.c.
+POISON = "a value that crashes whoever merges it"
+
+
+def poisoned():
+    """The variables of a process that traps when it merges or replays POISON."""
+    subprocess.run(["gcc", "-shared", "-fPIC", "-o", "poison.so", os.path.join(SHIMS, "poisoned_copy.c")], check=True)
+    return {"LD_PRELOAD": os.path.abspath("poison.so")}
+
+
 class Parser(redis.connection.DefaultParser):
     """redis-py removes the codes that it knows from an error, and each version knows more. These are those of 4.3."""
     EXCEPTION_CLASSES = {code: redis.connection.DefaultParser.EXCEPTION_CLASSES[code]

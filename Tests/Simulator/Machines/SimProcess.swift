@@ -54,6 +54,16 @@ public final class SimProcess: SystemCalls {
         get { hooks.onProbe }
         set { hooks.onProbe = newValue }
     }
+    /// See `trapOnPoison`.
+    public var poison: Poison? {
+        get { hooks.poison }
+        set { hooks.poison = newValue }
+    }
+    /// A server replaces it with its handler.
+    public var onTrap: () -> Void {
+        get { hooks.onTrap }
+        set { hooks.onTrap = newValue }
+    }
     public var onExit: (Int32) -> Void = { _ in }
     let machine: SimMachine
     let scheduler: SimScheduler

@@ -86,7 +86,9 @@ public final class SimScheduler {
         sliceEndNanoseconds = nowNanoseconds + Self.sliceNanoseconds
         SimulationHooks.current = thread.hooks
         let visitsBefore = a2_visits().pointee
+        swap(&a2_current_activity().pointee, &thread.activity)
         a2_fiber_resume(fiber)
+        swap(&a2_current_activity().pointee, &thread.activity)
         thread.visitsInTurn += Int(a2_visits().pointee - visitsBefore)
         thread.visitsInLongestTurn = max(thread.visitsInLongestTurn, thread.visitsInTurn)
         if exchange(&thread.hasEndedTurn, with: false) { thread.visitsInTurn = 0 }
@@ -134,6 +136,8 @@ final class SimThread {
     private(set) var hasReturned = false
     fileprivate(set) var waitCount = 0
     fileprivate let hooks: SystemHooks
+    /// All simulated threads share the variables of one real thread.
+    fileprivate var activity = a2_activity()
     fileprivate var fiber: OpaquePointer?
     private var body: (() -> Void)?
 

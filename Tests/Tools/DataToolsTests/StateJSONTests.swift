@@ -245,11 +245,11 @@ private func readBack(_ text: [UInt8]) throws(ToolFailure) -> (partition: Int, p
         var states = RandomStates(seed: 9)
         for _ in 0..<100 {
             let stamp = states.stamp()
-            #expect(StampText.stamp(stamp.description) == stamp)
-            #expect(StampText.stamp(stamp.asCut.description) == stamp.asCut)
+            #expect(Stamp(text: stamp.description) == stamp)
+            #expect(Stamp(text: stamp.asCut.description) == stamp.asCut)
         }
         for wrong in ["", "1", "1800000000000+0@", "1800000000000+4096@1", "1800000000000+0@1.4", "1700000000000+0@1"] {
-            #expect(StampText.stamp(wrong) == nil, "\(wrong)")
+            #expect(Stamp(text: wrong) == nil, "\(wrong)")
         }
         #expect(TimeText.utc(0) == "1970-01-01T00:00:00.000Z")
         #expect(TimeText.utc(1_709_210_096_007) == "2024-02-29T12:34:56.007Z")

@@ -53,16 +53,27 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     /// By link number: when the next round is due, and whether the last is paced. Looked up, never iterated.
     private var rounds: [Int: (dueMilliseconds: Int64, isPaced: Bool)] = [:]
 
+    /// A node can get such a partition in the state of a peer that has skipped the write. It then lacks the write too, and
+    /// has to wait for that peer's repair.
+    private let quarantined: PartitionSet
+    private lazy var repairsDueMilliseconds = network.now.monotonicMilliseconds + 60_000
+
     init(_ replicator: Replicator<Locking>) {
         network = replicator.network
         self.replicator = replicator
+        var quarantined = PartitionSet()
+        for case .write(let partition, _) in replicator.node.quarantine.culprits { quarantined.insert(partition) }
+        self.quarantined = quarantined
     }
 
     private var settleMilliseconds: Int64 { replicator.stability.settleCut.unixMilliseconds }
 
-    /// Only confirmed holders compare a partition. A leaving one must pass nothing on.
+    /// Only confirmed holders compare a partition. A leaving one must pass nothing on, and one that has skipped a write
+    /// must not copy it back.
     func compares(_ partition: Int) -> Bool {
         network.holdings.own.confirmed.contains(partition) && !node.parked.contains(partition)
+            && !node.quarantine.repairs.contains { $0.partition == partition }
+            && (!quarantined.contains(partition) || network.now.monotonicMilliseconds >= repairsDueMilliseconds)
     }
 
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {

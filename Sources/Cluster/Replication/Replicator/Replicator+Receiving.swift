@@ -96,6 +96,10 @@ extension Replicator {
                 if !staged.isEmpty { staged.discard(executor) { number, _ in number == link.number } }
             } catch {
                 guard error == .incomplete else {
+                    if error == .malformed, let author = link.peerReplica {
+                        noteUndecodable(nil, of: author, now)
+                        network.forgetResumePoint(of: author)
+                    }
                     network.fail(link, "a malformed frame: \(error)")
                     return nil
                 }
@@ -247,10 +251,23 @@ extension Replicator {
             network.close(link)
             return false
         case .malformed:
-            network.fail(link, "a frame with malformed records")
-            return false
+            noteUndecodable(.write(partition: header.partition, stamp: header.stamp), of: header.origin, now)
+            need(header.partition, upTo: header.stamp, link, renews: true, now)
         }
         return true
+    }
+
+    /// The checksum is right, so the frame would be the same on every attempt. Its author's state has the write too.
+    @inline(never)
+    private func noteUndecodable(_ write: Culprit?, of author: Replica, _ now: Moment) {
+        probe("a frame cannot be decoded")
+        let steady = now.monotonicMilliseconds
+        let former = node.health.undecodableFrame.withLock { exchange(&$0, with: (write, author, steady)) }
+        if let former, steady - former.milliseconds < 10_000 { return }
+        log(
+            .error,
+            "\(write?.description ?? "a write of " + author.label) cannot be decoded, so this node fetches its author's data "
+                + "instead. Run BGSAVE there before it restarts, and report this bug; see a2 help crashes")
     }
 
     /// A cache that may not write cannot evict either. It still takes states, which remove about as much as they add.
@@ -307,7 +324,11 @@ extension Replicator {
                     return true
                 case .duplicate: return true
                 // Drop it and fetch its origin's state instead.
-                case .fork, .malformed:
+                case .malformed:
+                    noteUndecodable(
+                        .write(partition: partition, stamp: frame.header.stamp), of: frame.header.origin, now)
+                    fallthrough
+                case .fork:
                     dropped.append(frame.header.origin)
                     return true
                 case .gap, .waitsForCut, nil: return false

@@ -16,6 +16,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     let replicator: Replicator<Locking>
     let moves: Moves<Locking>
     private let antiEntropy: AntiEntropy<Locking>
+    private let quarantineRepair: QuarantineRepair<Locking>
     private let quotas: QuotaExchange<Locking>
     private let pubSub: PubSubRelay
     private let reads: ReadRelay<Locking>
@@ -40,6 +41,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         replicator = Replicator(network, executor: executor, threads: threads, recovered: recovered)
         moves = Moves(replicator, recovered: recovered)
         antiEntropy = AntiEntropy(replicator)
+        quarantineRepair = QuarantineRepair(replicator)
         quotas = QuotaExchange(replicator, meters: recovered.meters)
         pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
         reads = ReadRelay(replicator)
@@ -61,6 +63,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.register(replicator.spares)
         network.register(floors)
         network.register(antiEntropy)
+        network.register(quarantineRepair)
         network.register(quotas)
         network.register(pubSub)
         network.register(reads)

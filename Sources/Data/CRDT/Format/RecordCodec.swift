@@ -103,6 +103,14 @@ public enum RecordCodec {
         !records.isEmpty && records[0] == Flags.database.rawValue
     }
 
+    /// The key of a frame's first record, even if the rest of that cannot be decoded.
+    public static func firstKey(of records: ByteView) -> DatabaseKey? {
+        guard !records.isEmpty, !beginsWithFlush(records) else { return nil }
+        var reader = ByteReader(records.dropFirst(1))
+        let place = reader.cellPlace()
+        return reader.isValid ? DatabaseKey(database: place.database, key: place.key.array) : nil
+    }
+
     // MARK: general deltas
 
     public static func append(_ record: Record, to out: inout ByteBuffer) {

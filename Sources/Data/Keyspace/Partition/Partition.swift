@@ -20,6 +20,8 @@ public struct Partition: ~Copyable {
     public var phase = HoldingPhase.confirmed
     /// Set while anti-entropy compares the partition.
     var writtenKeys: WrittenKeys?
+    /// Set if the node skips a write or drops a key of this partition.
+    var quarantine: Quarantine?
     /// Keys that a client watches, and whether they were written since.
     var watches: WatchList
     public var indexes = PartitionIndexes()

@@ -40,7 +40,7 @@ extension Partition {
         }
         let whole = causal.dependencyChain.whole(dependencies, isAll: hasAllDependencies, at: index)
         let frame = FrameContext(stamp: stamp, dependencies: whole, prev: prev, cut: cut)
-        return withMerger(of: frame, &context) { $0.merge(records) }
+        return withMerger(of: frame, records, &context) { $0.merge($1) }
     }
 
     /// Merges a frame with its complete dependency vector.
@@ -52,20 +52,33 @@ extension Partition {
         {
             return .waitsForCut
         }
-        let outcome = withMerger(of: frame, &context) { $0.merge(records) }
+        let outcome = withMerger(of: frame, records, &context) { $0.merge($1) }
         if outcome == .applied { causal.dependencyChain.remember(frame.dependencies, of: frame.origin) }
         return outcome
     }
 
+    /// Every frame passes through here. `body` gets the records that the quarantine leaves.
     @inline(__always)
     mutating func withMerger(
-        of frame: FrameContext, _ context: inout ExecutionContext, _ body: (FrameMerger) -> MergeOutcome
+        of frame: FrameContext, _ records: ByteView, _ context: inout ExecutionContext,
+        _ body: (FrameMerger, ByteView) -> MergeOutcome
     ) -> MergeOutcome {
-        withUnsafeMutablePointer(to: &self) { partition in
+        Activity.beginFrame(partition: index, stamp: frame.stamp, records: records)
+        defer { Activity.endFrame() }
+        let filtered = quarantine == nil ? nil : filter(records, of: frame)
+        defer { filtered?.release() }
+        let records = filtered?.view ?? records
+        trapOnPoison(in: records, .frame)
+        return withUnsafeMutablePointer(to: &self) { partition in
             withUnsafeMutablePointer(to: &context) {
-                body(FrameMerger(frame: frame, partition: partition, context: $0))
+                body(FrameMerger(frame: frame, partition: partition, context: $0), records)
             }
         }
+    }
+
+    @inline(never)
+    private mutating func filter(_ records: ByteView, of frame: FrameContext) -> CountedBlock? {
+        quarantine?.filter(records, of: frame, in: index)?.withView { CountedBlock.copying($0) }
     }
 
     mutating func mergeClear(_ key: DatabaseKey, _ frame: FrameContext, _ context: inout ExecutionContext) {

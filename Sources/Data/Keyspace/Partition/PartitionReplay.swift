@@ -34,8 +34,8 @@ extension Partition {
         if let refusal = causal.refusal(of: stamp, after: prev) { return refusal }
         let whole = causal.dependencyChain.retell(dependencies, isAll: hasAllDependencies)
         let frame = FrameContext(stamp: stamp, dependencies: whole, prev: prev, cut: cut)
-        if isStandalone { return withMerger(of: frame, &context) { $0.replayStandalone(records) } }
-        let outcome = withMerger(of: frame, &context) { $0.merge(records) }
+        if isStandalone { return withMerger(of: frame, records, &context) { $0.replayStandalone($1) } }
+        let outcome = withMerger(of: frame, records, &context) { $0.merge($1) }
         guard outcome == .applied else { return outcome }
         causal.latestOwnStamp = stamp
         // The node had all its earlier writes when it wrote this frame.
@@ -70,6 +70,7 @@ extension Partition {
             index: index, replica: replica, databases: databaseCount, hashSeed: hashSeed, pages: pages)
         blank.causal = CausalState(replica, isStandalone: isStandalone)
         blank.phase = phase
+        blank.quarantine = quarantine
         blank.collections.packing = collections.packing
         return blank
     }

@@ -34,6 +34,8 @@ extension Partition {
         for key in unsettled.take(at: settleCut) {
             withHandle(key, &context) { handle in
                 guard let entry = handle.slot?.entry, entry.kind == .general else { return }
+                Activity.beginKey(handle.place.key, database: key.database)
+                defer { Activity.endKey() }
                 // `store` settles the state, and requeues the key if history remains.
                 entry.general.takeUnretainedValue().state.store(for: handle)
                 handle.noteNeighbours()

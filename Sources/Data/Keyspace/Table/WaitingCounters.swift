@@ -218,8 +218,10 @@ extension WaitingCounters.Place {
                 let handle = KeyHandle(
                     partition: partition, context: context, database: Int(database),
                     collection: partition.pointee.collection(of: table), hash: hash, name: name)
+                Activity.beginKey(handle.place.key, database: handle.database)
                 body(handle)
                 handle.noteNeighbours()
+                Activity.endKey()
             }
         }
     }

@@ -75,7 +75,8 @@ public final class JoinWalk {
         self.state = state
         self.document = document
         self.names = names
-        self.sizes = sizes
+        // A staged collection would bypass the quarantine.
+        self.sizes = partition.pointee.quarantine == nil ? sizes : [:]
         self.partition = partition
         self.largeCellsMin = largeCellsMin
         coldStrings = ColdRequest(bytesMax: readAheadBytesMax)

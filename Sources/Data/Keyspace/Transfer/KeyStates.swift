@@ -73,6 +73,9 @@ public struct KeyStates {
         Self.writeHead(settleCut: settledUpTo, into: &adopted)
         while let (place, theirs) = cells.next(databases: databases) {
             partition.pointee.causal.clock.observe(theirs.modified)
+            if partition.pointee.quarantine?.drops(place, modified: theirs.modified) == true { continue }
+            Activity.beginKey(place.key, database: place.database)
+            defer { Activity.endKey() }
             let handle = partition.handle(place, context)
             let own = handle.state
             let isTie = theirs.modified == own.modified && theirs != own

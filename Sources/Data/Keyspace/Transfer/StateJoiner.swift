@@ -162,9 +162,10 @@ struct StateJoiner {
     }
 
     mutating func join(_ entry: StateEntry, _ rule: StateJoin, _ settleCut: Stamp) {
+        defer { Activity.endKey() }
         switch entry {
         case .plain(let entry):
-            note(entry.place)
+            guard begin(entry.place, modified: entry.stamp) else { return }
             if !head.context.versions.covers(entry.stamp) { seenAhead.advance(to: entry.stamp) }
             let collection = entry.place.isInCollection ? partition.collectionToChange(of: entry.place, context) : nil
             if let collection, joinsPacked(entry, collection, rule) { return }
@@ -173,8 +174,8 @@ struct StateJoiner {
                 ?? partition.handle(entry.place, context)
             if !joinsOnFastPath(entry, handle, rule) { join(entry.state(settledUpTo: settleCut), handle, rule) }
         case .general(let place, let state):
+            guard begin(place, modified: state.modified) else { return }
             let handle = partition.handle(place, context)
-            note(place)
             seenAhead.formUnion(state.latestParts { !head.context.versions.covers($0) })
             join(unraised(state), handle, rule)
         case .name(let hash):
@@ -197,8 +198,13 @@ struct StateJoiner {
         for stamp in stamps.stamps where !head.context.versions.covers(stamp) { seenAhead.advance(to: stamp) }
     }
 
-    private mutating func note(_ place: CellPlace) {
+    /// Returns false for a cell of a dropped key.
+    private mutating func begin(_ place: CellPlace, modified: Stamp) -> Bool {
         if keepsNames { names.insert(StateExport.nameHash(place, salt: head.salt)) }
+        if partition.pointee.quarantine?.drops(place, modified: modified) == true { return false }
+        Activity.beginKey(place.key, database: place.database)
+        trapOnPoison(in: place.key, .nameInState)
+        return true
     }
 
     /// The fast path for nearly all keys: a plain key that is absent or identical here.

@@ -10,7 +10,7 @@
 /// Files that are no part of the state, such as an audit log, stay.
 
 extension DataDirectory {
-    private static let stateFiles = [FileNames.manifest, BackupState.fileName]
+    private static let stateFiles = [FileNames.manifest, FileNames.quarantine, BackupState.fileName]
     private static let stateFolders = [FileNames.log, FileNames.snapshot, StrongPaths.rootName]
 
     /// Also creates the directory. `write` gets a new directory, and has to create its identity last.

@@ -8,6 +8,8 @@
 ///     snapshot/       00000001.a2s …
 ///     strong/         a folder for each strong keyspace, see `StrongFormat`
 ///     backup          how far its backups have got, see `BackupState`
+///     crash           the note of the last crash, see `CrashNote`; `crash.old` once the node has started again
+///     quarantine      the writes that it skips and the keys that it drops; `skipped-*` has the records of each write
 ///     a2-restore.*/   only during a restore, see `replaceState`
 ///
 /// The identity is created last and marks a new directory as complete. After an earlier crash, the next start finishes

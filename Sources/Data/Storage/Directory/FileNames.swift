@@ -3,6 +3,7 @@ enum FileNames {
     static let lock = "LOCK"
     static let identity = "identity"
     static let manifest = "MANIFEST"
+    static let quarantine = "quarantine"
     static let log = "log"
     static let snapshot = "snapshot"
     /// The folder with the new state during a replacement, before and after the old state is removed.

@@ -77,7 +77,8 @@ public struct LiveDirectory {
             parts.removeFirst(2)
         }
         if parts.count == 1 {
-            return [FileNames.identity, FileNames.manifest, "voter", "checkpoint", "restored"].contains(parts[0])
+            return [FileNames.identity, FileNames.manifest, FileNames.quarantine, "voter", "checkpoint", "restored"]
+                .contains(parts[0])
                 || parts[0].hasPrefix("earlier-") && parts[0].utf8.dropFirst(8).allSatisfy("0123456789-".utf8.contains)
         }
         let suffixes = [FileNames.log: FileNames.segmentSuffix, FileNames.snapshot: FileNames.snapshotSuffix]
@@ -171,6 +172,7 @@ public struct LiveDirectory {
         reachesBack = (manifest.undoReachUnixMilliseconds ?? .max) < sinceUnixMilliseconds
         let encoded = manifest.encode()
         var files = [identity, File(path: FileNames.manifest, range: encoded.indices, contents: encoded)]
+        if try disk.exists(FileNames.quarantine, in: root) { files.append(try whole(FileNames.quarantine)) }
         for snapshot in manifest.snapshots {
             files.append(File(path: "\(FileNames.snapshot)/\(snapshot.fileName)", range: 0..<Int(snapshot.bytes)))
         }

@@ -27,6 +27,8 @@ public struct LogArchive {
     /// For messages. A temporary copy is named after its origin.
     public var path: String
     public let identity: Identity
+    /// See `DataDirectory.readQuarantine`.
+    public var quarantine: [UInt8]
     /// Oldest first, like the segments.
     public private(set) var starts: [Start] = []
     public private(set) var segments: [LogSegment] = []
@@ -38,6 +40,7 @@ public struct LogArchive {
         let manifest = try Manifest.read(from: directory)
         self.path = path
         identity = try IdentityFile.read(from: directory)
+        quarantine = try directory.readQuarantine()
         durablePosition = max(identity.logPosition, manifest.durablePosition)
         try openSegments(directory)
         if let began = manifest.beganEmptyUnixMilliseconds {

@@ -20,7 +20,7 @@ let healthCommands: [Command] = [
     Command(
         name: "A2.REPORT", arity: 1, impact: .reads, flags: flags.union(.readsAllKeys),
         summary:
-            "Returns this node's settings, recent log and slow log as texts without secrets or values, for a2 report. Requires read access to all keys.",
+            "Returns this node's settings, recent log, slow log and the note of its last crash as texts without secrets or values, for a2 report. Requires read access to all keys.",
         since: "0.10.0", group: "a2", complexity: "O(N) for N lines.", conflict: "covers only this node",
         tips: "nondeterministic_output", handler: report),
 ]
@@ -40,7 +40,7 @@ public struct FindingRule: Sendable {
 
     /// Within a severity, causes come before their symptoms.
     public static let all =
-        resourceRules + replicationRules + placementRules + conflictRules + clientRules + fleetRules
+        crashRules + resourceRules + replicationRules + placementRules + conflictRules + clientRules + fleetRules
 
     func findings(_ facts: HealthFacts) -> [Finding] {
         check(facts).map { seen in
@@ -167,7 +167,8 @@ private func report(_ call: inout Invocation) throws(CommandError) {
         "\(String(unixMilliseconds: entry.unixSeconds * 1000)) \(entry.amount) us \(entry.commandName) "
             + "client=\(entry.clientAddress.text)\n"
     }
-    call.reply.map(3)
+    call.reply.map(4)
+    call.reply.field("crash", call.node.health.crash.withLock { $0.note })
     call.reply.field("settings", call.node.settings.report)
     call.reply.field("log", log.joined())
     call.reply.field("slowlog", slowLog.joined())

@@ -133,6 +133,34 @@ extension Executor {
         }
     }
 
+    /// Writes some of the keys of a repair anew, and ends the repair after the last. Returns whether it has ended.
+    public mutating func repair(_ culprit: Culprit, in index: Int, targets: [Quarantine.Target]) -> Bool {
+        guard acquireUnlessParked(index) else { return false }
+        defer { locking.release(index) }
+        guard mayWrite(in: index) else { return false }
+        let partition = partitions[index]
+        let skipped: Stamp? = if case .write(_, let stamp) = culprit { stamp } else { nil }
+        let slice = Array(targets.prefix(Self.repairedKeysPerSliceMax))
+        var found: [Quarantine.Target] = []
+        var first: Stamp?
+        for target in slice {
+            switch target {
+            case .database(let database): found += partition.repairTargets(database: database)
+            case .key(let key):
+                partition.draftRepair(of: key, skipped: skipped, context)
+                first = first ?? partition.pointee.draftStamp
+                commitOne(index)
+            }
+        }
+        node.quarantine.remove(slice, adding: found, from: culprit)
+        guard found.isEmpty, slice.count == targets.count else { return false }
+        node.quarantine.finishRepair(of: culprit, stamp: first ?? .zero, position: node.backlog.end)
+        return true
+    }
+
+    /// More than there are types, so that a dropped key is deleted in one step.
+    private static var repairedKeysPerSliceMax: Int { 64 }
+
     /// Removes the expired parts of collections, the groups that a peer has removed, and the types that an expired
     /// value hides. The partition must be locked.
     @inline(__always)

@@ -209,6 +209,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     /// Runs the handler, counts it, and turns what it throws into the error reply.
     @inline(__always)
     mutating func invoke(_ call: inout Invocation) {
+        let outer = Activity.beginCommand(row: call.command.pointee.index)
+        defer { Activity.endCommand(outer) }
         call.claimCells()
         do {
             try call.command.handler(&call)

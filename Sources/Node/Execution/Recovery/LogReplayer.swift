@@ -4,6 +4,7 @@
 /// entries for its own. Nothing is logged meanwhile, and no other thread uses the partitions.
 import A2Backlog
 import A2Base
+import A2CRDT
 import A2Commands
 import A2Keyspace
 import A2NodeState
@@ -14,6 +15,8 @@ import A2PeerWire
 public enum ReplayFailure: Error, Equatable, CustomStringConvertible {
     case unknownKind(Int)
     case malformed(String)
+    /// The records of a frame, which an operator can skip.
+    case undecodable(Culprit, key: DatabaseKey?)
     case version(String, found: Int, spoken: Int)
     /// A frame that does not follow the last one of its origin.
     case gap(partition: Int, origin: Replica, last: Stamp, frame: Stamp)
@@ -22,11 +25,19 @@ public enum ReplayFailure: Error, Equatable, CustomStringConvertible {
         switch self {
         case .unknownKind(let kind): "an entry of kind \(kind), which this build does not know"
         case .malformed(let what): "\(what) that cannot be read"
+        case .undecodable(let write, let key): "\(write.described(key: key)), which cannot be decoded"
         case .version(let what, let found, let spoken):
             "\(what) of format version \(found), where this build reads \(spoken)"
         case .gap(let partition, let origin, let last, let frame):
             "partition \(partition): the frame \(frame) of replica \(origin) does not follow the last one, \(last)"
         }
+    }
+}
+
+extension Culprit {
+    /// The description of a write, with the key of its first record.
+    public func described(key: DatabaseKey?) -> String {
+        description + (key.map { " to \(Culprit.key(database: $0.database, name: $0.key))" } ?? "")
     }
 }
 
@@ -215,7 +226,9 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
             assert(partition.pointee.versions[header.origin] >= header.stamp, "a replayed frame would be applied again")
             framesReplayed += 1
         case .duplicate, .waitsForCut: break
-        case .malformed: throw .malformed("the records of a frame")
+        case .malformed:
+            throw .undecodable(
+                .write(partition: header.partition, stamp: header.stamp), key: RecordCodec.firstKey(of: records))
         case .gap, .fork:
             throw .gap(
                 partition: header.partition, origin: header.origin,

@@ -31,6 +31,8 @@ public struct RecoveredState: Sendable {
         case lost
         /// The log has also lost entries that were durable.
         case lostWithLog
+        /// The node has skipped a frame of its own that may have spent tokens.
+        case spendingSkipped
     }
 
     public init(

@@ -31,6 +31,8 @@ extension Executor {
 
     /// Runs the script of a call, whose partitions are held. Its writes go into the draft.
     mutating func evaluate(_ call: inout Invocation) {
+        let outer = Activity.beginCommand(row: call.command.pointee.index)
+        defer { Activity.endCommand(outer) }
         let start = locking.ticks()
         ticksAtStart = start
         var failure: CommandError?

@@ -183,6 +183,14 @@ public final class AuditLog: Sendable {
                 command: "A2.REDEEM (node \(name), invited by \(inviter))", outcome: .accepted))
     }
 
+    /// An option with which the node was started, and which gives up data.
+    public func addOption(_ text: String, nowMilliseconds: Int64) {
+        add(
+            AuditEntry(
+                unixMilliseconds: nowMilliseconds, user: "(start)", address: "", command: "a2 serve " + text,
+                outcome: .accepted))
+    }
+
     private func add(_ entry: AuditEntry) {
         let wake: (@Sendable () -> Void)? = state.withLock { state in
             guard let entry = entry.isRefusal ? Self.limited(entry, &state) : entry else { return nil }

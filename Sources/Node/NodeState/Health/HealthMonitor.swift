@@ -18,6 +18,10 @@ public final class HealthMonitor: Sendable {
     public let conflicts = ConflictLog()
     /// When a client's FLUSHALL or FLUSHDB last removed keys here, on the monotonic clock.
     public let flushMilliseconds = Guarded<Int64?>(nil)
+    /// The note of the node's latest crash. It has a summary during the first minutes of the run that has followed it.
+    public let crash = Guarded<(note: String, summary: String?)>(("", nil))
+    /// The latest frame of a peer that could not be decoded, on the monotonic clock. Nil stands for a frame whose header is bad.
+    public let undecodableFrame = Guarded<(write: Culprit?, author: Replica, milliseconds: Int64)?>(nil)
     /// By peer, when its link has closed during its present run, on the monotonic clock.
     private let losses = Guarded<[Replica: [Int64]]>([:])
     /// The report for the peers, and how many there have been.

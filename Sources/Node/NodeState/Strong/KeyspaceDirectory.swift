@@ -127,9 +127,16 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
 }
 
 extension Node {
+    /// Whether the option skip-keyspace names it.
+    public func skips(_ keyspace: KeyspaceCatalog.Entry) -> Bool {
+        settings.list(.skipKeyspace).contains { $0 == keyspace.definition?.name }
+    }
+
     /// For each open keyspace of the catalog, its status, or nil until this process has opened its folder.
     public var statusesOfOpenKeyspaces: [KeyspaceStatus?] {
-        let open = cluster.keyspaces.contents.catalog.entries.filter { $0.isOpen && $0.isLive && $0.firstVoters != nil }
+        let open = cluster.keyspaces.contents.catalog.entries.filter {
+            $0.isOpen && $0.isLive && $0.firstVoters != nil && !skips($0)
+        }
         guard !open.isEmpty else { return [] }
         let statuses = process.keyspaceStatuses()
         return open.map { entry in

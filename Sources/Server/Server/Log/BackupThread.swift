@@ -1,12 +1,13 @@
-/// The thread that sends this node's backups.
-///
-/// Each node follows the schedule by itself, so a dead node stops no other. The thread only reads files that the node
-/// writes anyway, so no client waits for the store.
 import A2Backlog
 import A2Backup
 import A2Base
 import A2Consensus
 import A2Health
+/// The thread that sends this node's backups.
+///
+/// Each node follows the schedule by itself, so a dead node stops no other. The thread only reads files that the node
+/// writes anyway, so no client waits for the store.
+import A2Keyspace
 import A2NodeState
 import A2OS
 import A2Options
@@ -236,6 +237,7 @@ final class BackupThread {
             clusterID: destination.clusterID, node: destination.node, nodeName: node.name,
             fromUnixMilliseconds: readClock())
         index.sequence = ((own + [previous].compactMap(\.self)).map(\.sequence).max() ?? 0) + 1
+        index.skippedWrites = node.quarantine.culprits.filter { if case .write = $0 { true } else { false } }
         let keyPath = node.settings.text(.peerKeyFile)
         let keys = BackupKeys(
             encryption: destination.key,

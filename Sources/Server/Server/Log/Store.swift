@@ -362,6 +362,12 @@ final class Store: Sendable {
         try LogFrameReader(directory.value, from: position, entryBytesMax: entryBytesMax)
     }
 
+    func withDirectory<Result>(_ body: (borrowing DataDirectory) throws(StorageError) -> Result) throws(StorageError)
+        -> Result
+    {
+        try body(directory.value)
+    }
+
     var kept: Manifest { manifest.withLock { $0 } }
 
     var diskUsedPercent: Int { MachineFacts.diskUsedPercent(directory.value.logPath) ?? 0 }

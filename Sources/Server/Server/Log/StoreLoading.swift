@@ -243,6 +243,9 @@ enum StoreFailure: Error, CustomStringConvertible {
         switch self {
         case .storage(let error): error.description
         case .system(let error): error.description
+        case .log(let path, _, .undecodable(let write, let key)):
+            "\(path) contains \(ReplayFailure.undecodable(write, key: key)). To go on without that write, start each node "
+                + "that fails with \(write.remedy) and its usual options; see a2 help crashes"
         case .log(let path, let offset, let failure):
             "\(path), byte \(offset): the log batch contains \(failure). Examine it with `a2 inspect log`. In a cluster, "
                 + "move the data directory aside and start the node empty, to fetch the data from the peers"

@@ -167,6 +167,16 @@ public final class Logger: Sendable {
         _ message: @autoclosure () -> String, _ fields: @autoclosure () -> KeyValuePairs<String, LogField> = [:]
     ) { log(.error, message(), fields()) }
 
+    /// Logs errors, and lets no thread log after them. The process must end next.
+    func sayLast(_ messages: [String]) {
+        let now = wallMicroseconds()
+        lock.lock()
+        for message in messages {
+            let line = LogLine.text(level: .error, message: message, fields: [:], format: format, wallMicroseconds: now)
+            Terminal.write(line, to: descriptor.load(ordering: .relaxed))
+        }
+    }
+
     @inline(never)
     private func write(_ level: LogLevel, _ message: String, _ fields: KeyValuePairs<String, LogField>) {
         let now = wallMicroseconds()

@@ -13,6 +13,8 @@ final class Operations {
     private let logger: Logger
     private let notify: SystemNotify
     private let startup: StartupNotifier
+    private let crashes: CrashReporter
+    private let quarantine: QuarantineKeeper
     private var launch: Launch
     /// The settings as last read, including the password. A reload is compared with them.
     private var loaded: Settings
@@ -31,7 +33,7 @@ final class Operations {
 
     init(
         _ launch: Launch, loaded: Settings, shared: ProcessState, addresses: [String], peerAddresses: [String],
-        notify: SystemNotify, startup: StartupNotifier
+        notify: SystemNotify, startup: StartupNotifier, crashes: CrashReporter, quarantine: QuarantineKeeper
     ) {
         self.launch = launch
         self.loaded = loaded
@@ -40,6 +42,8 @@ final class Operations {
         self.peerAddresses = peerAddresses
         self.notify = notify
         self.startup = startup
+        self.crashes = crashes
+        self.quarantine = quarantine
         logger = shared.logger
         let now = SystemClock.monotonicMilliseconds
         watch = LoopWatch(loopCount: shared.counters.count, nowMilliseconds: now)
@@ -49,6 +53,8 @@ final class Operations {
     // MARK: Startup and shutdown
 
     func announceStart() {
+        crashes.publish(to: shared.node)
+        quarantine.announce()
         let settings = shared.node.settings
         warnIfExposed()
         if let notice = Version.slowBuildNotice { logger.notice("this build is \(notice)") }
@@ -70,6 +76,8 @@ final class Operations {
         if shared.isDraining.load(ordering: .relaxed) { return now + 1000 }
         if now >= nextHealthCheckMilliseconds {
             nextHealthCheckMilliseconds = now + 1000
+            crashes.age(on: shared.node)
+            quarantine.keep()
             shared.node.sampleHealth(unixMilliseconds: SystemClock.wallMilliseconds)
         }
         guard notify.isSupervised else { return nextHealthCheckMilliseconds }
@@ -112,6 +120,7 @@ final class Operations {
 
     /// `sinceMilliseconds`, monotonic, is when the shutdown began.
     func announceEnd(_ reason: String, sinceMilliseconds: Int64) {
+        quarantine.keep()
         let now = SystemClock.monotonicMilliseconds
         let clients = shared.clientCount.load(ordering: .relaxed)
         let fields: KeyValuePairs<String, LogField> = [

@@ -149,7 +149,7 @@ final class Runtime {
     }
 
     /// Loads the node from its directory. Call before `start`.
-    func recover() throws(StoreFailure) {
+    func recover(_ quarantine: QuarantineKeeper) throws(StoreFailure) {
         // A node without a disk cannot be cloned, but needs a run to take part in the checks of its peers.
         guard let store else { return recovered.runs.begin(DirectoryRun(id: max(Entropy.seed, 1), baseTick: 0)) }
         // Only the end of the log shows whether the cluster follows a Redis server.
@@ -159,6 +159,7 @@ final class Runtime {
         do { responder = try LoadingResponder(listeners, shared, progress) } catch { throw .system(error) }
         defer { responder.finish() }
         recovered = try store.load(into: shared, progress: progress)
+        quarantine.finishLoading(&recovered)
         MigrationHost(shared).adoptStoredSource()
     }
 

@@ -54,6 +54,7 @@ public enum ServerMain {
         chosen.options = settings
         chosen.configurationPath = launch.configurationPath
         if !settings.flag(.ephemeral) { chosen.store = try Store.open(settings, logger) }
+        let crashes = CrashReporter(directory: chosen.store?.path, logger)
         let tier = try Tier.open(settings, spillsAll: launch.spillsAll, logger)
         defer { tier?.removeFile() }
         chosen.tier = tier
@@ -66,12 +67,14 @@ public enum ServerMain {
         // After the runtime has blocked the signals, which would otherwise end the process through this thread.
         let notify = SystemNotify()
         let startup = try StartupNotifier(notify)
-        try runtime.recover()
+        let quarantine = try QuarantineKeeper(
+            runtime.shared.node, chosen.store, crashed: crashes.previous?.culprit, logger)
+        try runtime.recover(quarantine)
         try launch.loadUsers(into: runtime.shared.node.users)
         let operations = Operations(
             launch, loaded: loaded, shared: runtime.shared, addresses: runtime.addresses,
             peerAddresses: peers.access == .open ? runtime.peerAddresses : [peers.access.text], notify: notify,
-            startup: startup)
+            startup: startup, crashes: crashes, quarantine: quarantine)
         writeProcessID(to: settings.text(.pidfile), logger)
         defer {
             for path in [.pidfile, .unixsocket].map(settings.text) where !path.isEmpty { _ = RawFile.remove(path) }

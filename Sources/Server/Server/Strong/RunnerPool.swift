@@ -224,17 +224,19 @@ final class RunnerPool: Sendable {
         let arrival = now
         executor.clocks = turn.clocks
         for event in turn.events {
-            do { try runner.handle(event, arrival, with: executor) } catch { stop(runner.id, error) }
+            do { try runner.handle(event, arrival, with: executor) } catch { stop(runner, error) }
         }
         runner.step(now, with: executor)
         voting.post(runner.takeOutputs())
     }
 
     /// A voter with another state than the others would give wrong answers as their next owner.
-    private func stop(_ keyspace: KeyspaceID, _ failure: ReplayFailure) -> Never {
-        voting.host.logger.error(
-            "a strong keyspace cannot be loaded; move its folder away, and this node copies it from the other voters",
-            ["folder": .text("strong/\(keyspace)"), "reason": .text("\(failure)")])
+    private func stop(_ runner: Runner, _ failure: ReplayFailure) -> Never {
+        let culprit = Culprit.keyspace(name: runner.state?.definition.name ?? "")
+        voting.host.logger.sayLast([
+            "\(culprit) contains \(failure). Move its folder strong/\(runner.id) away, and this node copies it from the "
+                + "other voters. If they fail too, start each with \(culprit.remedy) to serve all other keys"
+        ])
         ProcessEnd.now(ExitStatus.corruptData)
     }
 }

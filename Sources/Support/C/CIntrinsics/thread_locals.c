@@ -1,6 +1,8 @@
 // Thread-local variables, which Swift cannot declare.
 #include "CIntrinsics.h"
 
+_Thread_local a2_activity a2_thread_activity;
+
 size_t *a2_visits(void) {
     static _Thread_local size_t visits;
     return &visits;

@@ -19,6 +19,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case dataDir, fsync, snapshotAfterBytes, snapshotCompression
     case snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
     case snapshotKeepRatio, snapshotKeepBytes, scrubInterval, logSegmentBytes, repairFromPeers
+    case skipWrite, dropKey, skipKeyspace
     case backupTo, backupEverySeconds, backupKeepSeconds, backupLogSeconds, backupPublicKey
     case replicaof, masteruser, masterauth, tlsReplication, tlsCluster, tlsReplicationCACertFile
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
@@ -56,7 +57,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-compression", "snapshot-keep", "snapshot-keep-hours",
         "snapshot-keep-disk-percent", "snapshot-keep-ratio", "snapshot-keep-bytes", "scrub-interval",
         "log-segment-bytes",
-        "repair-from-peers",
+        "repair-from-peers", "skip-write", "drop-key", "skip-keyspace",
         "backup-to", "backup-every-seconds", "backup-keep-seconds", "backup-log-seconds", "backup-public-key",
         "replicaof", "masteruser", "masterauth", "tls-replication", "tls-cluster", "tls-replication-ca-cert-file",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",

@@ -136,6 +136,11 @@ public struct OptionRow: Sendable {
         case .choice(let words): return .text(try parseChoice(text, words))
         case .list:
             for word in splitWords(text) where option == .strong { _ = try StrongDeclaration(word) }
+            if [.skipWrite, .dropKey].contains(option),
+                splitWords(text).contains(where: { Culprit(option: name, value: $0) == nil })
+            {
+                throw ValueError("argument must be as the log of the crash prints it; see a2 help crashes")
+            }
             return .list(splitWords(text))
         case .outputLimits:
             return .text(try OutputLimits(changing: text, from: OutputLimits.standard).description)

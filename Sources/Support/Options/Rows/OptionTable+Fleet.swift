@@ -40,7 +40,7 @@ extension OptionRow {
     public var isOfOneNode: Bool {
         let own: [Option] = [
             .nodeID, .name, .region, .bind, .port, .tlsPort, .peerPort, .sentinelPort, .http, .grpc, .peer, .advertise,
-            .zone, .weight, .memoryLimit,
+            .zone, .weight, .memoryLimit, .skipWrite, .dropKey, .skipKeyspace,
         ]
         return own.contains(option) || kind == .path || section == "source" || name.hasPrefix("cluster-announce")
     }

@@ -11,7 +11,7 @@ public enum OptionTable {
     public static let rows: [OptionRow] =
         identityRows + networkRows + sentinelRows + peerRows + nodeKeyRows + placementRows + securityRows + tlsRows
         + memoryRows
-        + persistenceRows + backupRows + sourceRows + otherRows
+        + persistenceRows + crashRows + backupRows + sourceRows + otherRows
 
     public static let sections = [
         "identity", "network", "peers", "placement", "security", "tls", "memory", "persistence", "source", "server",
@@ -377,6 +377,21 @@ public enum OptionTable {
             .repairFromPeers, section: "persistence", kind: .flag, defaultText: "no", commandLineOnly: true,
             summary: "Start despite a corrupt log: discard it from the corrupt position on, and fetch the missing "
                 + "writes from peers."),
+    ]
+
+    private static let crashRows = [
+        OptionRow(
+            .skipWrite, section: "persistence", kind: .list, defaultText: "",
+            summary: "Writes to leave out because they crash this node, as PARTITION:STAMP from its log. The data "
+                + "directory keeps the choice; see a2 help crashes."),
+        OptionRow(
+            .dropKey, section: "persistence", kind: .list, defaultText: "",
+            summary: "Keys to delete from the cluster because loading them crashes this node, as DATABASE:NAME with "
+                + "%XX for unusual bytes. Each is deleted only once."),
+        OptionRow(
+            .skipKeyspace, section: "persistence", kind: .list, defaultText: "",
+            summary: "Strong keyspaces that this node does not open, because they crash it. Their files stay, and "
+                + "their commands fail on this node."),
     ]
 
     private static let sourceRows = [

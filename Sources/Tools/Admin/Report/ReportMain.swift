@@ -73,7 +73,7 @@ public enum ReportMain {
                 if let error = reply.errorText {
                     gaps.append("missing from \(member.name): \(name): \(error)")
                 } else if name == "report" {
-                    for part in ["settings", "log", "slowlog"] {
+                    for part in ["settings", "log", "slowlog", "crash"] {
                         archive.add(folder + part + ".txt", reply[part]?.text ?? "")
                     }
                 } else if let text = reply.text {

@@ -116,6 +116,7 @@ struct BackupChoice {
     /// Unpacks the sources of `point`. If one is damaged, the other nodes' copies take its place.
     mutating func fetch() throws -> ClusterHistory {
         let history = ClusterHistory()
+        let skipped = catalog.timeline(of: clusterID).skippedWrites(keys: keys)
         let time = point.unixMilliseconds
         for backup in point.sources {
             let copy = try history.newCopy()
@@ -135,7 +136,7 @@ struct BackupChoice {
                 unixMilliseconds: time, clock: BatchClock(of: backup, at: time, listedUnixMilliseconds: listed),
                 isAfterSnapshots: time > backup.fromUnixMilliseconds,
                 endsEarly: backup.untilUnixMilliseconds < time, takesLateWrites: !point.lacks.isEmpty)
-            try history.add(copy.path, named: "the backup \(backup.id)", cut: cut)
+            try history.add(copy.path, named: "the backup \(backup.id)", cut: cut, skipping: skipped)
         }
         return history
     }

@@ -4,19 +4,6 @@ import A2CRDT
 import A2ToolSupport
 
 public enum StampText {
-    /// Reads `Stamp.description`: "1800000000000+0@1.2", or "0".
-    public static func stamp(_ text: String) -> Stamp? {
-        if text == "0" { return .zero }
-        guard let plus = text.firstIndex(of: "+"), let at = text.firstIndex(of: "@"), plus < at,
-            let milliseconds = Int64(text[..<plus]), let counter = UInt64(text[text.index(after: plus)..<at]),
-            let replica = replica(String(text[text.index(after: at)...]), mayBeNobody: true)
-        else { return nil }
-        let since = milliseconds - Stamp.epochMilliseconds
-        guard since >= 0, since < 1 << 42, counter < 1 << Stamp.counterBits else { return nil }
-        let stamp = Stamp(tick: UInt64(since) << Stamp.counterBits | counter, replica: replica)
-        return stamp.description == text ? stamp : nil
-    }
-
     /// "259", which release 0.9 spelled "3.1".
     static func replica(_ text: String, mayBeNobody: Bool = false) -> Replica? {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
@@ -36,7 +23,7 @@ public enum StampText {
             let first = UInt64(since) << (Stamp.counterBits + Stamp.replicaBits)
             return Stamp(rawValue: isUpper ? first | (1 << (Stamp.counterBits + Stamp.replicaBits) - 1) : first)
         }
-        return stamp(text)
+        return Stamp(text: text)
     }
 
     static func amount(_ amount: Amount) -> String {
@@ -64,14 +51,14 @@ extension JSONWriter {
 
 extension JSONObject {
     func stamp(_ name: String) throws(ToolFailure) -> Stamp {
-        guard let stamp = StampText.stamp(try text(name)) else { throw wrong(name, "a stamp") }
+        guard let stamp = Stamp(text: try text(name)) else { throw wrong(name, "a stamp") }
         return stamp
     }
 
     func versions(_ name: String) throws(ToolFailure) -> VersionVector {
         var versions = VersionVector()
         for text in try texts(name) {
-            guard let stamp = StampText.stamp(text), versions[stamp.replica].isZero else {
+            guard let stamp = Stamp(text: text), versions[stamp.replica].isZero else {
                 throw wrong(name, "a list of stamps, one of each replica")
             }
             versions.advance(to: stamp)

@@ -44,7 +44,8 @@ final class DirectorySnapshot: SnapshotSource {
         header = own.header
         // Every value has passed through the log, unless it was restored from a snapshot.
         let expectedBytes = max(log.segments.last?.end ?? 0, (start.snapshot?.footer.keyCount ?? 0) &* 1024)
-        node = try ScratchNode(identity, start.snapshot, expectedBytes: expectedBytes)
+        node = try ScratchNode(
+            identity, start.snapshot, quarantine: directory.readQuarantine(), expectedBytes: expectedBytes)
         origin = node.origin
         try replay(start, log: log, as: latest, identity: identity, tool: tool)
         for keyspace in try OpenKeyspace.all(in: node.state(OpenKeyspace.catalogPartition), refusesConversion: true) {

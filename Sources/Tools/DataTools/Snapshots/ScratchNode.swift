@@ -33,7 +33,11 @@ final class ScratchNode {
 
     /// Without a snapshot, the node starts at the beginning of its log. If `expectedBytes` may not fit into memory,
     /// values spill to a temporary file.
-    init(_ identity: Identity, _ snapshot: SnapshotReader?, expectedBytes: UInt64 = 0) throws(ToolFailure) {
+    init(_ identity: Identity, _ snapshot: SnapshotReader?, quarantine text: [UInt8], expectedBytes: UInt64 = 0)
+        throws(ToolFailure)
+    {
+        let quarantine = Quarantine()
+        guard quarantine.read(text) else { throw .corrupt("the node's file quarantine is damaged") }
         guard let node = UInt8(exactly: identity.owner.node), node > 0 else {
             throw .corrupt("the identity names no node")
         }
@@ -56,6 +60,7 @@ final class ScratchNode {
                 to: Partition(index: index, replica: origin.replica, hashSeed: Entropy.seed, pages: pages))
         }
         partitions = PartitionArray(first: memory, strideBytes: Self.strideBytes)
+        for index in 0..<Slots.partitionCount { quarantine.watch(partitions[index]) }
     }
 
     /// The file has no name, so it is gone when the tool ends. /tmp is no default, because it is often in memory.

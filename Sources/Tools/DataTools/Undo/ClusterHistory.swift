@@ -83,8 +83,9 @@ final class ClusterHistory {
 
     func newCopy() throws -> DirectoryCopy { try DirectoryCopy(at: temporaryPath(), prepare: ScratchDirectory.conceal) }
 
-    func add(_ directory: String, named name: String, cut: BackupCut? = nil) throws {
+    func add(_ directory: String, named name: String, cut: BackupCut? = nil, skipping writes: [Culprit] = []) throws {
         var archive = try LogArchive(directory, on: SystemDisk())
+        archive.quarantine += writes.flatMap { Array("\($0.option) \($0.value)\n".utf8) }
         archive.path = name
         sources.append(Source(directory: directory, archive: archive, cut: cut))
     }

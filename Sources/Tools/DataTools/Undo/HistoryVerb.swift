@@ -101,7 +101,7 @@ public enum HistoryVerb {
         guard let (start, snapshot) = try LogArchive.firstWhole(of: starts, in: partition..<partition + 1, tool) else {
             throw ToolFailure.corrupt(archive.reachText)
         }
-        let node = try ScratchNode(archive.identity, snapshot)
+        let node = try ScratchNode(archive.identity, snapshot, quarantine: archive.quarantine)
         let progress = Progress(tool, "reading")
         var replayer = try node.load(partition..<partition + 1, nowMilliseconds: 0, progress)
         progress.end()

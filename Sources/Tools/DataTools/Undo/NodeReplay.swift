@@ -102,7 +102,7 @@ final class NodeReplay {
         let archive = source.archive
         let progress = Progress(tool, "reading \(archive.path)")
         defer { progress.end() }
-        let node = try ScratchNode(archive.identity, snapshot)
+        let node = try ScratchNode(archive.identity, snapshot, quarantine: archive.quarantine)
         var replayer = MomentReplayer(
             try node.load(range, nowMilliseconds: end.unixMilliseconds, progress), node.partitions, range: range,
             end: end)

@@ -45,7 +45,7 @@ struct UndoMoment {
                         "write flush for the last FLUSHALL or FLUSHDB, and flush:2 for the one before")
                 }
                 self = .flush(number: number)
-            } else if let stamp = StampText.stamp(text), !stamp.isZero {
+            } else if let stamp = Stamp(text: text), !stamp.isZero {
                 guard keys.partitions.count == 1 else {
                     throw UsageError("a stamp names a write of one key: give that key to --key, or a time instead")
                 }

@@ -23,6 +23,8 @@ enum Fault: CaseIterable, Sendable {
     case clone, olderCopy, rollback, moveDirectory, replaceInTurn, leaveBesideJoiner
     /// See `SimulatedCluster+Damage`.
     case damagedFile
+    /// See `SimulatedCluster+Poison`.
+    case poison
     /// The network has two sides. If they overlap, one node reaches both.
     case split, overlappingSplit
     /// A region is cut off, or all its machines lose their power.
@@ -56,7 +58,7 @@ enum Fault: CaseIterable, Sendable {
         .replace, .olderCopy, .rollback, .replaceInTurn, .leaveBesideJoiner, .damagedFile,
     ]
     /// These take all that the guarantees allow, so no other fault overlaps them.
-    static let exclusive: [Fault] = [.blackout, .expel, .clone, .moveDirectory] + diskLosses
+    static let exclusive: [Fault] = [.blackout, .expel, .clone, .moveDirectory, .poison] + diskLosses
     /// These may happen during another fault.
     static let transient = allCases.filter { !(orderly + exclusive + [.interruptedLeave, .lose]).contains($0) }
     /// These may happen at a probe.
@@ -138,6 +140,7 @@ extension SimulatedCluster {
         case .replaceInTurn: replaceInTurn(from: node)
         case .leaveBesideJoiner: leaveBesideJoiner(node)
         case .damagedFile: damageFile(of: node)
+        case .poison: writePoison(at: node, pick(PoisonedWrite.all), restartsAuthor: random(below: 2) == 0)
         case .kill, .powerLoss: crash([node], losesPower: fault == .powerLoss, meanwhile: last)
         case .blackout: crash(members, losesPower: true) { pass(milliseconds: 100) }
         case .regionLoss: loseRegion(of: node, meanwhile: last)
@@ -261,6 +264,10 @@ extension SimulatedCluster {
 
     private func end(_ node: SimulatedNode, losesPower: Bool) {
         if losesPower { node.process?.losePower() } else { node.process?.kill() }
+        noteLoss(ofProcessOf: node)
+    }
+
+    func noteLoss(ofProcessOf node: SimulatedNode) {
         guard layout.fsync != "always" else { return }
         // The two seconds are those in which the node has last been able to sync.
         let stalls = node.stalls.filter { $0.upperBound > nowMilliseconds - Guarantees.unsyncedMillisecondsMax }

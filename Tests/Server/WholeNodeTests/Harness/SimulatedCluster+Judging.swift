@@ -128,6 +128,9 @@ extension SimulatedCluster {
         if guarantees.excuseForDeniedRate != nil { explained.insert("quotas-denied") }
         // This finding stays for five minutes.
         if members.contains(where: { $0.forksOfClones > 0 }) { explained.insert("history-forked") }
+        if members.contains(where: { $0.hasLogged("the previous process crashed") }) {
+            explained.insert("node-crashed")
+        }
         // Workers on several nodes take the same jobs.
         if nodes.count > 1 { explained.insert("conflicts") }
         awaitInQuietEnd(milliseconds: 90_000) {

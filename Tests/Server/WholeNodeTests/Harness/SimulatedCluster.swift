@@ -73,6 +73,12 @@ final class SimulatedCluster {
     /// Members that are dead for good, and were not expelled.
     var lostNodes: [SimulatedNode] = []
     var disksLostBesideDeadMember = 0
+    /// A tool crashes on the log of a node that has applied the poison, and has not been restarted since.
+    var poisonsTools = false
+    /// See `followingRemedies`.
+    var isSupervising = false
+    /// It crashes the process of every node.
+    var poison: Poison? { didSet { for node in nodes { node.process?.poison = poison } } }
     /// The numbers of the calls of `changingPlacement` and of `calmly` that are under way.
     var placementChangeCount = 0
     var calmCount = 0
@@ -287,6 +293,7 @@ final class SimulatedCluster {
             expect((allowed + expectedErrors).contains(where: line.contains), "node \(node.id) logs \(line)")
         }
         process.onProbe = { [self] in onProbe?(node, $0.description) }
+        process.poison = poison
         node.process = process
         node.isAskedToStop = false
         node.forksOfClones = 0
@@ -294,7 +301,10 @@ final class SimulatedCluster {
     }
 
     func watchExit(of node: SimulatedNode) {
-        node.process?.onExit = { [self] in expect(node.isAskedToStop && $0 == 0, "node \(node.id) exits with \($0)") }
+        node.process?.onExit = { [self] status in
+            if isSupervising { return noteLoss(ofProcessOf: node) }
+            expect(node.isAskedToStop && status == 0, "node \(node.id) exits with \(status)")
+        }
     }
 
     /// Runs a tool of a2 on the node's machine, and waits for its end.
@@ -307,6 +317,8 @@ final class SimulatedCluster {
             (try? ParsedArguments(subcommand, line.words)).map(main) ?? ExitStatus.usage
         }
         var output = ""
+        if poisonsTools { tool.poison = poison }
+        tool.onTrap = { [self] in fail("a2 \(subcommand.name) \(line) crashes") }
         tool.onOutput = { output += $0 }
         wait(milliseconds: 300_000) { tool.state == .running ? "a2 \(subcommand.name) \(line) does not end" : nil }
         note("a2 \(subcommand.name) \(line): \(output)")

@@ -129,3 +129,31 @@ size_t *_Nonnull a2_visits(void);
 
 // The calling thread's observer of violated invariants. Only tests set one.
 void *_Nullable *_Nonnull a2_invariant_observer(void);
+
+// What a thread is working on, for the note of a crash. A field is zero while it does not apply.
+typedef struct {
+    // The index of the command's row, plus one.
+    size_t command;
+    const char *_Nullable keyspace;
+    uint64_t frame_stamp;
+    size_t frame_partition;
+    const uint8_t *_Nullable records;
+    size_t records_count;
+    const uint8_t *_Nullable key;
+    size_t key_count;
+    size_t key_database;
+    // The place of a violated invariant.
+    const uint8_t *_Nullable file;
+    size_t line;
+} a2_activity;
+
+static inline a2_activity *_Nonnull a2_current_activity(void) {
+    extern _Thread_local a2_activity a2_thread_activity __attribute__((tls_model("initial-exec")));
+    return &a2_thread_activity;
+}
+
+// Writes the lines of `CrashNote` for the calling thread's activity, and allocates nothing. `previous_culprit` is the
+// field "culprit" of the last crash, or empty. `commands` has the names of the rows.
+#define A2_ACTIVITY_TEXT_BYTES_MAX 4096
+void a2_describe_activity(
+    char *_Nonnull text, const char *_Nonnull previous_culprit, const char *_Nonnull const *_Nonnull commands);

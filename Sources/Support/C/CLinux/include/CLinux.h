@@ -17,6 +17,7 @@
 #include <time.h>
 
 #include "children.h"
+#include "crash.h"
 #include "files.h"
 #include "secret.h"
 

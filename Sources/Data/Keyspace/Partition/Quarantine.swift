@@ -1,0 +1,287 @@
+/// The writes that a node skips and the keys that it drops, because an operator has found that they crash it.
+///
+/// A skipped frame merges with no records but its spending. Other nodes may have applied it, and a merge cannot be undone, so the
+/// frame's keys are then written anew from here: the new frame has seen the skipped one, and so removes its effect. A
+/// dropped key is ignored in all frames and states from before its deletion, which is written in the same way.
+///
+///     text = one line for each choice: option value [stamp of the repair] ["opaque"]
+import A2Base
+import A2CRDT
+import Synchronization
+
+public final class Quarantine: Sendable {
+    /// What the node has to write anew.
+    public enum Target: Hashable, Sendable {
+        /// The key's value of this type. The part is `whole`.
+        case key(DatabaseKey)
+        /// All keys that a skipped FLUSHDB would have removed from its partition.
+        case database(Int)
+    }
+
+    fileprivate enum Progress: Equatable {
+        /// The frame has not arrived.
+        case waiting
+        case repairing([Target])
+        /// The kept text must not say so before the log is durable up to the position.
+        case repaired(Stamp, position: UInt64)
+    }
+
+    fileprivate struct Choice {
+        let culprit: Culprit
+        let partition: Int
+        var progress: Progress
+        /// Decoding the frame has crashed the node too, so its keys are unknown.
+        var isOpaque = false
+        var unsavedRecords: [UInt8]?
+        var mayHaveSpent = false
+    }
+
+    private let choices = Guarded<[Choice]>([])
+    private let hasRepairs = Atomic<Bool>(false)
+
+    public init() {}
+
+    private func change<Result>(_ body: (inout [Choice]) -> Result) -> Result {
+        choices.withLock { choices in
+            defer { hasRepairs.store(choices.contains { $0.progress.targets != nil }, ordering: .relaxed) }
+            return body(&choices)
+        }
+    }
+
+    // MARK: The choices
+
+    /// Returns false if the choice was made before. With `isAgain` the culprit has crashed the node in spite of that.
+    @discardableResult
+    public func add(_ culprit: Culprit, isAgain: Bool = false) -> Bool {
+        change { choices in
+            guard var choice = Self.choice(of: culprit) else { return false }
+            guard let index = choices.firstIndex(where: { $0.culprit == culprit }) else {
+                choices.append(choice)
+                return true
+            }
+            if case .write = culprit { choice.isOpaque = true }
+            if isAgain { choices[index] = choice }
+            return isAgain
+        }
+    }
+
+    private static func choice(of culprit: Culprit) -> Choice? {
+        switch culprit {
+        case .write(let partition, _): return Choice(culprit: culprit, partition: partition, progress: .waiting)
+        case .key(let database, let name):
+            let targets = ValueType.allCases.map { Target(database: database, name: name, type: $0) }
+            return Choice(culprit: culprit, partition: name.withView(Slots.partition), progress: .repairing(targets))
+        case .keyspace: return nil
+        }
+    }
+
+    /// Adds the choices of a kept text. Returns false if it is damaged.
+    public func read(_ text: [UInt8]) -> Bool {
+        for line in text.split(separator: 0x0A) {
+            var words = String(decoding: line, as: UTF8.self).split(separator: " ").map(String.init)
+            let isOpaque = words.last == "opaque"
+            if isOpaque { words.removeLast() }
+            guard 2...3 ~= words.count, var choice = Culprit(option: words[0], value: words[1]).flatMap(Self.choice)
+            else { return false }
+            choice.isOpaque = isOpaque
+            if words.count == 3 {
+                guard let stamp = Stamp(text: words[2]) else { return false }
+                choice.progress = .repaired(stamp, position: 0)
+            }
+            change { $0.append(choice) }
+        }
+        return true
+    }
+
+    public func text(durablePosition: UInt64) -> [UInt8] {
+        let lines = choices.withLock { $0 }.map { choice in
+            var words = [choice.culprit.option, choice.culprit.value]
+            if case .repaired(let stamp, let position) = choice.progress, position <= durablePosition {
+                words.append(stamp.description)
+            }
+            return (words + (choice.isOpaque ? ["opaque"] : [])).joined(separator: " ") + "\n"
+        }
+        return Array(lines.joined().utf8)
+    }
+
+    public var culprits: [Culprit] { choices.withLock { $0.map(\.culprit) } }
+
+    /// Call for each partition before anything is loaded into it.
+    public func watch(_ partition: UnsafeMutablePointer<Partition>) {
+        let index = partition.pointee.index
+        if choices.withLock({ $0.contains { $0.partition == index } }) { partition.pointee.quarantine = self }
+    }
+
+    // MARK: Filtering
+
+    /// The records that are left of a frame; nil if it merges as it is.
+    func filter(_ records: ByteView, of frame: FrameContext, in partition: Int) -> [UInt8]? {
+        let choices = choices.withLock { $0.filter { $0.partition == partition } }
+        if let choice = choices.first(where: { $0.culprit == .write(partition: partition, stamp: frame.stamp) }) {
+            probe("a frame is skipped")
+            noteSkipped(choice.culprit, records: records)
+            // Spent tokens must not come back.
+            var ledger = ByteBuffer()
+            for record in choice.isOpaque ? [] : Self.decode(records).records {
+                guard case .key(let key, let delta) = record, key.database == QuotaLedger.database,
+                    key.withPlace({ $0.admits(delta) })
+                else { continue }
+                RecordCodec.append(record, to: &ledger)
+            }
+            return ledger.array
+        }
+        let dropping = choices.filter { $0.dropsWrites(at: frame.stamp) }
+        let cured = choices.filter { $0.isCuredByClears(of: frame) }
+        if dropping.isEmpty, cured.isEmpty { return nil }
+        let (decoded, isWhole) = Self.decode(records)
+        guard isWhole else { return nil }
+        let cleared = decoded.compactMap(Target.init(clearedBy:))
+        for choice in cured { remove(cleared, from: choice.culprit) }
+        var rest = ByteBuffer()
+        var hasDropped = false
+        for record in decoded {
+            if case .key(let key, _) = record,
+                dropping.contains(where: { $0.culprit == .key(database: key.database, name: key.key) })
+            {
+                hasDropped = true
+            } else {
+                RecordCodec.append(record, to: &rest)
+            }
+        }
+        return hasDropped ? rest.array : nil
+    }
+
+    /// Whether a cell of a state belongs to a dropped key.
+    func drops(_ place: CellPlace, modified: Stamp) -> Bool {
+        choices.withLock { choices in
+            choices.contains {
+                $0.dropsWrites(at: modified) && $0.culprit == .key(database: place.database, name: place.key.array)
+            }
+        }
+    }
+
+    /// Also for the saved records of a frame that an earlier process has skipped.
+    public func noteSkipped(_ culprit: Culprit, records: ByteView) {
+        guard let choice = choices.withLock({ $0.first { $0.culprit == culprit } }), choice.progress == .waiting
+        else { return }
+        let (decoded, isWhole) = choice.isOpaque ? ([], false) : Self.decode(records)
+        let all = decoded.map(Target.init)
+        // To write a quota anew could return tokens. Anti-entropy makes the copies of its rule equal.
+        var seen: Set<Target> = []
+        let targets = all.filter { !$0.isOfQuota && seen.insert($0).inserted }
+        update(culprit) {
+            $0.progress = .repairing(targets)
+            $0.unsavedRecords = records.array
+            $0.mayHaveSpent = !isWhole
+        }
+    }
+
+    private static func decode(_ records: ByteView) -> (records: [Record], isWhole: Bool) {
+        var reader = ByteReader(records)
+        var decoded: [Record] = []
+        while !reader.isAtEnd {
+            guard let record = RecordCodec.decode(&reader) else { return (decoded, false) }
+            decoded.append(record)
+        }
+        return (decoded, true)
+    }
+
+    private func update(_ culprit: Culprit, _ body: (inout Choice) -> Void) {
+        change { choices in
+            for index in choices.indices where choices[index].culprit == culprit { body(&choices[index]) }
+        }
+    }
+
+    // MARK: The files
+
+    /// The skipped frames, for a bug report.
+    public func takeUnsavedRecords() -> [(culprit: Culprit, records: [UInt8])] {
+        change { choices in
+            choices.indices.compactMap { index in
+                choices[index].unsavedRecords.take().map { (choices[index].culprit, $0) }
+            }
+        }
+    }
+
+    /// The authors of skipped frames that may have spent tokens of a quota.
+    public var possibleSpenders: [Replica] {
+        choices.withLock { $0 }.compactMap { choice in
+            if choice.mayHaveSpent, case .write(_, let stamp) = choice.culprit { stamp.replica } else { nil }
+        }
+    }
+
+    /// For a frame that the log has lost in a crash. It may come again, or its effect may arrive in a state.
+    public func awaitAgain(_ culprit: Culprit) {
+        update(culprit) { choice in
+            if choice.progress.targets != nil { choice.progress = .waiting }
+            choice.unsavedRecords = nil
+        }
+    }
+
+    // MARK: Repairs
+
+    public var repairs: [(culprit: Culprit, partition: Int, targets: [Target])] {
+        guard hasRepairs.load(ordering: .relaxed) else { return [] }
+        return choices.withLock { $0 }.compactMap { choice in
+            choice.progress.targets.map { (choice.culprit, choice.partition, $0) }
+        }
+    }
+
+    public func remove(_ done: [Target], adding new: [Target] = [], from culprit: Culprit) {
+        let done = Set(done)
+        update(culprit) { choice in
+            guard let targets = choice.progress.targets else { return }
+            choice.progress = .repairing(targets.filter { !done.contains($0) } + new)
+        }
+    }
+
+    /// `stamp` is not later than any frame of the repair, and `position` is after all of them in the backlog.
+    public func finishRepair(of culprit: Culprit, stamp: Stamp, position: UInt64) {
+        update(culprit) { $0.progress = .repaired(stamp, position: position) }
+    }
+}
+
+extension Quarantine.Progress {
+    fileprivate var targets: [Quarantine.Target]? { if case .repairing(let targets) = self { targets } else { nil } }
+}
+
+extension Quarantine.Choice {
+    fileprivate func dropsWrites(at stamp: Stamp) -> Bool {
+        guard case .key = culprit else { return false }
+        if case .repaired(let deletion, _) = progress { return stamp < deletion }
+        return true
+    }
+
+    /// Whoever replaces a key after the skipped write has made all copies equal, be it a client or another node's repair.
+    fileprivate func isCuredByClears(of frame: FrameContext) -> Bool {
+        guard case .write(_, let stamp) = culprit, progress.targets != nil else { return false }
+        return frame.clears(stamp)
+    }
+}
+
+extension Quarantine.Target {
+    init(database: Int, name: [UInt8], type: ValueType) {
+        var key = DatabaseKey(database: database, key: name)
+        key.type = type
+        key.part = .whole
+        self = .key(key)
+    }
+
+    fileprivate init(_ record: Record) {
+        switch record {
+        case .key(let key, _): self.init(database: key.database, name: key.key, type: key.type)
+        case .clearDatabase(let database): self = .database(database)
+        }
+    }
+
+    fileprivate init?(clearedBy record: Record) {
+        if case .key(let key, let delta) = record, !delta.clears || key.type != .string && key.part != .whole {
+            return nil
+        }
+        self.init(record)
+    }
+
+    var isOfQuota: Bool {
+        if case .key(let key) = self { key.type == .quota || key.database == QuotaLedger.database } else { false }
+    }
+}

@@ -1,0 +1,98 @@
+import A2Backlog
+import A2Base
+import A2Execution
+import A2Keyspace
+import A2NodeState
+import A2OS
+import A2Options
+/// Fills the node's `Quarantine` from its options and its data directory, and keeps it there. Used by the main thread.
+import A2PeerWire
+import A2Storage
+
+final class QuarantineKeeper {
+    private let node: Node
+    private let store: Store?
+    private let logger: Logger
+    private var keptText: [UInt8] = []
+    private var unsaved: [(culprit: Culprit, records: [UInt8])] = []
+    /// The choices that this start has made, until they are audited.
+    private var added: [Culprit] = []
+
+    /// Call before the data is loaded. `crashed` is the culprit of the crash that has ended the previous process.
+    init(_ node: Node, _ store: Store?, crashed: Culprit?, _ logger: Logger) throws(StoreFailure) {
+        self.node = node
+        self.store = store
+        self.logger = logger
+        let quarantine = node.quarantine
+        do { keptText = try store?.withDirectory { (it) throws(StorageError) in try it.readQuarantine() } ?? [] } catch
+        {
+            throw .storage(error)
+        }
+        guard quarantine.read(keptText) else {
+            throw .otherNode("\(store?.path ?? "")/quarantine is damaged: remove it, and give its options again")
+        }
+        for option in [Option.skipWrite, .dropKey] {
+            let culprits = node.settings.list(option).compactMap { Culprit(option: option.name, value: $0) }
+            added += culprits.filter { quarantine.add($0, isAgain: $0 == crashed) }
+        }
+        for index in 0..<Slots.partitionCount { quarantine.watch(node.partitions[index]) }
+        // A snapshot may have taken the place of the frame in the log before its keys were written anew.
+        for case .write(let partition, let stamp) in quarantine.culprits {
+            let write = Culprit.write(partition: partition, stamp: stamp)
+            let saved = try? store?.withDirectory { (it) throws(StorageError) in try it.readRecords(of: write) }
+            saved?.withView { records in
+                Activity.beginFrame(partition: partition, stamp: stamp, records: records)
+                quarantine.noteSkipped(write, records: records)
+                Activity.endFrame()
+            }
+        }
+        keep()
+    }
+
+    /// Call once the data is loaded, and before another thread uses it.
+    func finishLoading(_ recovered: inout RecoveredState) {
+        let quarantine = node.quarantine
+        for case (.write(let partition, let stamp), _, _) in quarantine.repairs
+        where !node.partitions[partition].pointee.versions.covers(stamp) {
+            let write = Culprit.write(partition: partition, stamp: stamp)
+            quarantine.awaitAgain(write)
+            unsaved.removeAll { $0.culprit == write }
+            try? store?.withDirectory { (it) throws(StorageError) in try it.writeRecords(nil, of: write) }
+        }
+        let ownReplicas = recovered.members.filter { $0.node == node.id }.map(\.replica) + [node.replica]
+        if recovered.meters != .lostWithLog, quarantine.possibleSpenders.contains(where: ownReplicas.contains) {
+            recovered.meters = .spendingSkipped
+        }
+        keep()
+    }
+
+    /// Call once the audit log has its file.
+    func announce() {
+        let skipped = node.settings.list(.skipKeyspace).map { Culprit.keyspace(name: $0) }
+        for culprit in exchange(&added, with: []) + skipped {
+            logger.warning("this node leaves out \(culprit), as the option \(culprit.option) asks")
+            node.users.audit.addOption(
+                "--\(culprit.option) \(culprit.value)", nowMilliseconds: SystemClock.wallMilliseconds)
+        }
+    }
+
+    /// Writes what has changed. After a failure, as on a full disk, the next call tries again.
+    func keep() {
+        unsaved += node.quarantine.takeUnsavedRecords()
+        let text = node.quarantine.text(durablePosition: node.backlog.log?.durablePosition ?? 0)
+        guard let store, text != keptText || !unsaved.isEmpty else { return unsaved.removeAll() }
+        try? store.withDirectory { (directory) throws(StorageError) in
+            while let (culprit, records) = unsaved.last {
+                if try directory.readRecords(of: culprit) == nil {
+                    try directory.writeRecords(records, of: culprit)
+                    logger.notice(
+                        "skipped \(culprit); its records contain values, and are kept for a bug report",
+                        ["file": .text(store.path + "/" + DataDirectory.fileName(of: culprit))])
+                }
+                unsaved.removeLast()
+            }
+            try directory.writeQuarantine(text)
+            keptText = text
+        }
+    }
+}

@@ -1,0 +1,68 @@
+/// Explains a crash in the log, keeps its note for the next start, and ends a loop of crashes with its remedy.
+import A2Base
+import A2CRDT
+import A2Commands
+import A2NodeState
+import A2OS
+import A2Options
+
+final class CrashReporter {
+    /// The crash that has ended the previous process.
+    let previous: CrashNote?
+    /// The same, or else an earlier one.
+    private let latest: CrashNote?
+    private let handler: CrashHandler
+    private var recentUntilMilliseconds = Int64.max
+
+    /// After this much service, another crash is no loop, and the last one no finding.
+    private static let recentMilliseconds: Int64 = 600_000
+
+    /// Call once the data directory is locked, and before any data is read. A node without a directory keeps no note.
+    init(directory: String?, _ logger: Logger) {
+        let path = directory.map { $0 + "/crash" }
+        func read(_ path: String) -> CrashNote? {
+            (try? Files.read(path)).map { CrashNote(String(decoding: $0, as: UTF8.self)) }
+        }
+        previous = path.flatMap(read)
+        latest = previous ?? path.flatMap { read($0 + ".old") }
+        if let path, let previous {
+            _ = RawFile.rename(path, to: path + ".old")
+            logger.warning("the previous process " + previous.summary(namesKeys: true), ["note": .text(path + ".old")])
+        }
+        let rows = CommandTable.shared.allRows.sorted { $0.pointee.index < $1.pointee.index }
+        handler = CrashHandler(
+            path: path, previousCulprit: previous?["culprit"] ?? "", repeatedStatus: ExitStatus.corruptData,
+            commandNames: rows.map { $0.pointee.fullName.uppercased() }
+        ) { Self.explain(CrashNote($0), backtrace: $1, path: path, logger) }
+    }
+
+    /// Runs in the signal handler, on the thread that has crashed.
+    private static func explain(_ facts: CrashNote, backtrace: [String], path: String?, _ logger: Logger) {
+        var note = facts
+        note.add("release", Version.number)
+        if let key = Activity.records.flatMap(RecordCodec.firstKey) {
+            note.add("key", "\(key.database) \(Array(key.key.prefix(1024)).hexadecimal)")
+        }
+        for line in backtrace { note.add("at", line) }
+        if let path { try? Files.replace(path, with: Array(note.text.utf8), permissions: 0o600) }
+        let summary = "this node " + note.summary(namesKeys: true)
+        logger.sayLast([summary] + backtrace.map { "  at " + $0 } + [note.advice].compactMap(\.self))
+    }
+
+    /// Call when the node begins to serve.
+    func publish(to node: Node) {
+        recentUntilMilliseconds = SystemClock.monotonicMilliseconds + Self.recentMilliseconds
+        let summary = previous.map { note in
+            let time = note["time"].flatMap { Int64($0) }.map { " at " + String(unixMilliseconds: $0) } ?? ""
+            return "its previous process ended\(time): it " + note.summary(namesKeys: false)
+        }
+        node.health.crash.withLock { $0 = (latest?.text ?? "", summary) }
+    }
+
+    func age(on node: Node) {
+        guard SystemClock.monotonicMilliseconds >= recentUntilMilliseconds else { return }
+        recentUntilMilliseconds = .max
+        handler.forgetPreviousCulprit()
+        node.health.crash.withLock { $0.summary = nil }
+    }
+}

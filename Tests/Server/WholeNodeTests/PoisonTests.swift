@@ -1,0 +1,192 @@
+/// Data that crashes the nodes which process it. The operator knows only what the logs say.
+import A2Admin
+import A2Base
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2TestSupport
+import Testing
+
+extension SimulatedCluster {
+    /// A node that has not yet saved its position in a peer's stream gets a state after a crash, and not the frame.
+    fileprivate func plant(_ text: String) {
+        pass(milliseconds: 3000)
+        poison = Poison(text)
+    }
+
+    fileprivate func killAndStart(_ node: SimulatedNode) {
+        node.process?.kill()
+        start(node)
+    }
+
+    fileprivate func expectFinding(_ code: String, at node: SimulatedNode) {
+        wait { ask(node, "A2.HEALTH").leaves.contains(code) ? nil : "node \(node.id) does not report \(code)" }
+    }
+}
+
+@Suite(.longRunning, .needsDebugBuild) struct PoisonTests {
+    @Test("After a skip all nodes lack that write, and only that", arguments: [false, true])
+    func skippedWrites(restartsAuthor: Bool) {
+        simulate(Layout(options: ["repair-interval=3"])) { cluster in
+            for write in PoisonedWrite.all {
+                cluster.writePoison(at: cluster[1], write, restartsAuthor: restartsAuthor)
+                cluster.awaitEqualData()
+                cluster.finalChecks.removeLast()()
+                // The next poison takes the place of this one.
+                cluster[1].options = []
+            }
+            cluster.expect(cluster.nodes.contains { $0.hasLogged("skipped the write") }, "no node has crashed")
+            for node in cluster.nodes { cluster.checkCounters(of: node) }
+        }
+    }
+
+    @Test("The last words name the write and its key, and the next start reports the crash") func lastWords() {
+        simulate(Layout(options: ["audit-file=audit.log"])) { cluster in
+            cluster.plant("secret-value")
+            cluster.followingRemedies { cluster.ask(cluster[1], "SET cart:7 secret-value") }
+            let node = cluster[2]
+            cluster.expect(node.hasLogged("of node 1 in partition"), "the author is not named")
+            cluster.expect(node.hasLogged("to the key cart:7 of database 0 has crashed this node twice"), "no key")
+            cluster.expectFinding("node-crashed", at: node)
+            let note = cluster.ask(node, "A2.REPORT")["crash"]?.text ?? ""
+            cluster.expect(note.contains("\nframe "), "the report has no note")
+            cluster.expect(!(node.log + [note]).contains { $0.contains("secret-value") }, "a value is shown")
+            let disk = node.machine.disk
+            let saved = disk.paths.filter { $0.hasPrefix("/data/skipped-") }.compactMap(disk.bytes)
+            cluster.expect(saved.first?.firstRange(of: "secret-value".utf8) != nil, "the records are not saved")
+            cluster.expect(
+                disk.bytes(of: "/data/audit.log")?.firstRange(of: "a2 serve --skip-write".utf8) != nil, "no audit")
+            cluster.crash([node], losesPower: true)
+            cluster.expect("EXISTS cart:7", at: 2, gives: "0")
+        }
+    }
+
+    @Test("A skipped flush takes no key") func flush() {
+        simulate(Layout()) { cluster in
+            _ = cluster.ask(cluster[1], ["SET {a}s v", "RPUSH {a}l a b", "WAIT 2 0"].map(\.words))
+            cluster.plant("poison")
+            cluster.followingRemedies {
+                _ = cluster.ask(cluster[1], ["MULTI", "FLUSHDB", "SET {a}mark poison", "EXEC"].map(\.words))
+            }
+            cluster.awaitEqualData()
+            cluster.expect("EXISTS {a}s {a}l {a}mark", at: 1, gives: "2")
+        }
+    }
+
+    @Test("A repair that a snapshot and a crash have interrupted is completed") func interruptedRepair() {
+        simulate(Layout(regions: [2], options: ["repair-interval=3"])) { cluster in
+            _ = cluster.ask(cluster[1], ["SET k old", "WAIT 1 0"].map(\.words))
+            cluster.plant("poison")
+            let node = cluster[2]
+            cluster.isSupervising = true
+            node.allowedErrors.append((["crashed"], .max))
+            cluster.ask(cluster[1], "SET k poison")
+            for isLast in [false, true] {
+                cluster.wait { node.process?.state == .running ? "the node does not crash" : nil }
+                if !isLast { cluster.start(node) }
+            }
+            node.options = [cluster.remedy(of: node) ?? ""]
+            // The node's turn to repair has just ended.
+            while cluster.unixMilliseconds % 4000 / 100 != 31 { cluster.pass(milliseconds: 10) }
+            cluster.start(node)
+            cluster.wait { node.hasLogged("skipped the write") ? nil : "nothing is skipped" }
+            cluster.ask(node, "SAVE")
+            cluster.expect(!node.hasLogged("is left out, and"), "the repair was too quick")
+            cluster.killAndStart(node)
+            cluster.awaitReady([node])
+            cluster.awaitEqualData(milliseconds: 10_000)
+            cluster.expect("GET k", at: 1, gives: "old")
+        }
+    }
+
+    @Test("A skip returns no token", arguments: [1, 3]) func quota(nodeCount: Int) {
+        simulate(Layout(regions: [nodeCount])) { cluster in
+            func take() -> Int {
+                cluster.members.reduce(0) { sum, node in
+                    sum + (0..<12).count { _ in cluster.client(node.id).call("QUOTATAKE 1 {a}q").leaves.first == "0" }
+                }
+            }
+            cluster.ask(cluster[1], "QUOTASET {a}q 12 0")
+            cluster.pass(milliseconds: 2000)
+            cluster.plant("poison")
+            cluster.followingRemedies {
+                let replies = cluster.ask(
+                    cluster[1], ["MULTI", "QUOTATAKE 1 {a}q AMOUNT 3", "SET {a}m poison", "EXEC"].map(\.words))
+                cluster.expect(replies[3].leaves.first == "0", "the tokens are denied")
+                cluster.pass(milliseconds: 100)
+                cluster.killAndStart(cluster[1])
+            }
+            let count = take()
+            cluster.expect(count == 9, "\(count) of 9 tokens were left")
+        }
+    }
+
+    @Test("The tools and the backups from before a skip leave the write out") func tools() {
+        simulate(Layout(regions: [1], options: ["backup-log-seconds=1", "snapshot-keep-hours=24"])) { cluster in
+            let node = cluster[1]
+            cluster.scheduleBackups()
+            cluster.plant("poison")
+            cluster.poisonsTools = true
+            _ = cluster.ask(node, ["SET k old", "SET k poison", "SET later v"].map(\.words))
+            cluster.pass(milliseconds: 100)
+            let time = cluster.unixMilliseconds
+            cluster.pass(milliseconds: 3000)
+            cluster.followingRemedies { cluster.killAndStart(node) }
+            cluster.expect("MGET k later", at: 1, gives: "old v")
+            cluster.awaitBackup()
+            let target = cluster.addSpareNode(mounting: cluster.store.copy())
+            cluster.restore("--until \(time)", on: target)
+            cluster.expect("MGET k later", at: target.id, gives: "old v")
+            cluster.ask(target, "FLUSHALL")
+            cluster.stop(node)
+            let into = "--into \(target.machine.host):6379"
+            for line in ["save --data-dir /data -o /tmp/now.a2s", "restore /data --until \(time) \(into)"] {
+                let (isSuccess, output) = cluster.run(.snapshot, line, on: node, main: SnapshotMain.run)
+                cluster.expect(isSuccess, "\(line): \(output)")
+            }
+            cluster.expect("MGET k later", at: target.id, gives: "old v")
+        }
+    }
+
+    @Test(
+        "A key that cannot be loaded is dropped everywhere, and can be used again",
+        arguments: ["SET K v", "HSET K a 1"])
+    func droppedKey(write: String) {
+        simulate(Layout()) { cluster in
+            let name = "bad key,1"
+            _ = cluster.ask(cluster[1], [write.words.map { $0 == "K" ? name : $0 }, ["SET", "good", "v"]])
+            cluster.pass(milliseconds: 3000)
+            for node in cluster.nodes { cluster.ask(node, "SAVE") }
+            cluster.poison = Poison(name, in: .nameInState)
+            cluster.followingRemedies { for node in cluster.nodes.prefix(2) { cluster.killAndStart(node) } }
+            cluster.awaitEqualData()
+            cluster.expect("DBSIZE", at: 3, gives: "1")
+            cluster.crash([cluster[1]], losesPower: true)
+            cluster.poison = nil
+            _ = cluster.ask(cluster[3], [["SET", name, "new"], ["WAIT", "2", "0"]])
+            cluster.restart(cluster[1])
+            cluster.expect(cluster.ask(cluster[1], [["GET", name]])[0].text == "new", "the key is dropped again")
+        }
+    }
+
+    @Test("Nodes serve all other keys without a keyspace that crashes them") func skippedKeyspace() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.ask(cluster[1], "SET s:early v")
+            cluster.plant("poison")
+            cluster.followingRemedies {
+                cluster.ask(cluster[1], "SET s:k poison")
+                cluster.pass(milliseconds: 500)
+                for node in cluster.nodes where node.process?.state == .running { cluster.killAndStart(node) }
+            }
+            cluster.expect("INCR n", at: 2, gives: "1")
+            cluster.expectFinding("keyspace-skipped", at: cluster[2])
+            // A release without the bug.
+            cluster.poison = nil
+            for node in cluster.nodes { node.options = [] }
+            cluster.crash(cluster.nodes, losesPower: false)
+            cluster.expect(
+                cluster.ask(cluster[3], "MGET s:early s:k").leaves == ["v", "poison"], "the keyspace is changed")
+        }
+    }
+}
