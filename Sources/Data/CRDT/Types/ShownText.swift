@@ -130,7 +130,7 @@ extension Cell {
             let standsAlone = bases.count == 1 && bases[0].dot.isZero
             guard let target = baseIndex(target: patch.target) ?? (standsAlone ? 0 : nil) else { continue }
             values[target].patch(patch.operations)
-            bases[target].rank = patch.stamp
+            bases[target].rank = max(patch.stamp, bases[target].dot)
             patches[index].operations = []
         }
         for index in bases.indices { bases[index].value = values[index].spelled ?? [] }
