@@ -85,6 +85,9 @@ let modules: [Module] = [
     .testLibrary("TestSupport", uses: ["Base"]),
     .testC("CFibers"),
     .testLibrary("Simulator", uses: ["Replication", "Strong", "Storage", "CFibers", "CIntrinsics"]),
+    .testLibrary("Fuzzing/FuzzTargets", uses: ["Simulator", "AllCommands", "RESPClient"]),
+    .fuzzer("Fuzzing/Fuzzer", uses: ["FuzzTargets"]),
+    .tests("Fuzzing/FuzzTargetTests", uses: ["FuzzTargets", "TestSupport"]),
     .tests("Support/BaseTests", uses: ["Base", "CIntrinsics"]),
     .tests("Support/OptionsTests", uses: ["Options", "TestSupport"]),
     .tests("Support/OSTests", uses: ["OS", "Uring", "TestSupport"]),
@@ -130,10 +133,12 @@ enum DebugBuild: String {
     case optimized
     /// Optimizes as a release does, and keeps the assertions.
     case soak
+    /// For Tests/Fuzzing/run: like `optimized`, with the counters that guide libFuzzer.
+    case fuzz
 
     static var chosen: DebugBuild {
         guard let chosen = DebugBuild(rawValue: Context.environment["A2_BUILD"] ?? "") else {
-            fatalError("A2_BUILD must be incremental, optimized or soak")
+            fatalError("A2_BUILD must be incremental, optimized, soak or fuzz")
         }
         return chosen
     }
@@ -197,6 +202,10 @@ struct Module {
         Module(path: "Tests/" + path, kind: .library(.cold), uses: uses, isOptimizedInTests: true)
     }
 
+    static func fuzzer(_ path: String, uses: [String]) -> Module {
+        Module(path: "Tests/" + path, kind: .executable, uses: uses)
+    }
+
     static func tests(
         _ path: String, uses: [String], excludes: [String] = [], isOptimizedInTests: Bool = false,
         isInShortSuite: Bool = true
@@ -207,6 +216,8 @@ struct Module {
     }
 
     func isBuilt(for selectedTests: [Substring]?) -> Bool {
+        // It needs libFuzzer.
+        if name == "Fuzzer" { return DebugBuild.chosen == .fuzz }
         guard case .tests(_, let isInShortSuite) = kind else { return true }
         return selectedTests.map { $0 == ["all"] || $0.contains(name[...]) } ?? isInShortSuite
     }
@@ -268,6 +279,7 @@ struct Module {
         case .incremental: []
         case .optimized where isOptimizedInTests: plain + ["-Osize"] + assertions
         case .soak where heat == .hot || isOptimizedInTests: releaseFlags(.hot) + wholeModule + assertions + ["-O"]
+        case .fuzz: plain + ["-sanitize=fuzzer"] + (isOptimizedInTests ? ["-Osize"] + assertions : [])
         case .plain, .optimized, .soak: plain
         }
     }

@@ -335,6 +335,7 @@ public final class Cluster {
     private func bear(_ index: Int, _ settings: ReplicationSettings) -> ClusterNode {
         ClusterNode(
             settings: settings, life: slots[index].lives, backlogBytes: plan.backlogBytes, hasQuotas: plan.hasQuotas,
+            hasAllDatabases: plan.hasAllDatabases,
             random: &random)
     }
 

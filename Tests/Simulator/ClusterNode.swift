@@ -93,11 +93,12 @@ final class ClusterNode {
 
     convenience init(
         settings: ReplicationSettings, life: Int, backlogBytes: Int, hasQuotas: Bool = false,
+        hasAllDatabases: Bool = false,
         recovered: RecoveredState = RecoveredState(), random: inout SeededRandom
     ) {
         let core = SimNode(
             replica: settings.replica, counted: [settings.replica], seed: random.next(), backlogBytes: backlogBytes,
-            hasQuotas: hasQuotas, packing: nil)
+            hasQuotas: hasQuotas, hasAllDatabases: hasAllDatabases, packing: nil)
         self.init(settings: settings, life: life, core: core, recovered: recovered, random: &random)
     }
 

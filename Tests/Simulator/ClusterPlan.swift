@@ -102,6 +102,8 @@ public struct ClusterPlan: Sendable {
     public var slowWalkMilliseconds = 0
     /// Keys with the tag {a} can be quotas.
     public var hasQuotas = false
+    /// As on a real node. Otherwise most partitions of a node without a disk have two, which is quicker.
+    var hasAllDatabases = false
     public var faultsOfQuotas: QuotaFaults = []
     /// Nil: every node holds everything.
     public var copies: UInt8?

@@ -100,7 +100,8 @@ public final class SimNode {
     /// With `packing` nil the seed chooses, so that the nodes of one cluster differ.
     public init(
         replica: Replica, counted: [Replica], seed: UInt64, backlogBytes: Int = SimNode.backlogBytes,
-        start: UInt64 = 0, keepsLog: Bool = false, hasQuotas: Bool = false, packing: Packing? = .standard
+        start: UInt64 = 0, keepsLog: Bool = false, hasQuotas: Bool = false, hasAllDatabases: Bool = false,
+        packing: Packing? = .standard
     ) {
         self.replica = replica
         readPosition = start
@@ -115,7 +116,8 @@ public final class SimNode {
             partitions[index].initialize(
                 to: Partition(
                     index: index, replica: replica,
-                    databases: StoredCode.partition == index || hasQuotas && index == Workload.partitions[0]
+                    databases: hasAllDatabases || StoredCode.partition == index
+                        || hasQuotas && index == Workload.partitions[0]
                         ? Limits.storedDatabases : Self.databases, hashSeed: seed, pages: pages))
             if counted != [replica] { partitions[index].pointee.startCounting() }
             #if DEBUG

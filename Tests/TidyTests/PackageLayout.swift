@@ -19,7 +19,7 @@ struct PackageLayout {
         self.file = file
         let roots = [
             "c": "Sources", "swift": "Sources", "executable": "Sources", "testC": "Tests", "testLibrary": "Tests",
-            "tests": "Tests",
+            "tests": "Tests", "fuzzer": "Tests",
         ]
         let tokens = file.tokens
         for index in tokens.indices.dropLast(2) where tokens[index + 1].isSign("(") {
