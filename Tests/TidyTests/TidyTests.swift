@@ -83,6 +83,7 @@ import Testing
             "Sources/Support/OS/HugePages.swift":
                 "without memory the process cannot continue, and the reason must be seen",
             "Tests/Data/CRDTTests/Cluster.swift": "a record that its own encoder wrote",
+            "Tests/Fuzzing/Fuzzer/main.swift": "libFuzzer saves an input only if it crashes the process",
         ])
         check(SourceTree.swift, except: exemptions) { CodeRules.word("fatal" + "Error", $0) }
     }
@@ -101,6 +102,7 @@ import Testing
 
     @Test("Where sharing between threads is promised, not proven") func uncheckedSharing() {
         let exemptions = Exemptions([
+            "Sources/Support/OS/CrashHandler.swift": "set before the handler is installed, which can take no lock",
             "Sources/Protocols/RDB/Crc64.swift": "a table that is complete before any thread reads it",
             "Sources/Server/Server/Process/WorkerPool.swift":
                 "a wake-up hands the work over, and another hands it back",

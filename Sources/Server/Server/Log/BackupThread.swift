@@ -1,12 +1,12 @@
+/// The thread that sends this node's backups.
+///
+/// Each node follows the schedule by itself, so a dead node stops no other. The thread only reads files that the node
+/// writes anyway, so no client waits for the store.
 import A2Backlog
 import A2Backup
 import A2Base
 import A2Consensus
 import A2Health
-/// The thread that sends this node's backups.
-///
-/// Each node follows the schedule by itself, so a dead node stops no other. The thread only reads files that the node
-/// writes anyway, so no client waits for the store.
 import A2Keyspace
 import A2NodeState
 import A2OS

@@ -1,3 +1,4 @@
+/// Fills the node's `Quarantine` from its options and its data directory, and keeps it there. Used by the main thread.
 import A2Backlog
 import A2Base
 import A2Execution
@@ -5,7 +6,6 @@ import A2Keyspace
 import A2NodeState
 import A2OS
 import A2Options
-/// Fills the node's `Quarantine` from its options and its data directory, and keeps it there. Used by the main thread.
 import A2PeerWire
 import A2Storage
 

@@ -382,7 +382,7 @@ public enum OptionTable {
     private static let crashRows = [
         OptionRow(
             .skipWrite, section: "persistence", kind: .list, defaultText: "",
-            summary: "Writes to leave out because they crash this node, as PARTITION:STAMP from its log. The data "
+            summary: "Writes to leave out because they crash this node, as its log names them. The data "
                 + "directory keeps the choice; see a2 help crashes."),
         OptionRow(
             .dropKey, section: "persistence", kind: .list, defaultText: "",
