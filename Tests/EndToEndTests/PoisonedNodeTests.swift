@@ -3,7 +3,7 @@ import A2TestSupport
 import Testing
 
 extension EndToEnd {
-    @Suite(.blocking) struct PoisonedNodes {
+    @Suite struct PoisonedNodes {
         @Test(
             "A crash names its cause, and a loop of crashes ends with its remedy",
             arguments: ["under_load", "signal_from_outside", "undecodable_in_log"])

@@ -4,6 +4,7 @@ import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2RESP
+import A2TestSupport
 import Testing
 
 @testable import A2Simulator
