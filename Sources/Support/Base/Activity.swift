@@ -1,4 +1,4 @@
-/// What the calling thread is working on, so that a crash can name it. Each step costs a few stores.
+/// The current command, frame, key and keyspace of the calling thread, for the note of a crash. Each step costs a few stores.
 import A2CIntrinsics
 
 public enum Activity {

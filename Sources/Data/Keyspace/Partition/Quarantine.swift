@@ -1,6 +1,6 @@
 /// The writes that a node skips and the keys that it drops, because an operator has found that they crash it.
 ///
-/// A skipped frame merges with no records but its spending. Other nodes may have applied it, and a merge cannot be undone, so the
+/// A skipped frame merges only its records of quota ledgers. Other nodes may have applied it, and a merge cannot be undone, so the
 /// frame's keys are then written anew from here: the new frame has seen the skipped one, and so removes its effect. A
 /// dropped key is ignored in all frames and states from before its deletion, which is written in the same way.
 ///
@@ -10,7 +10,7 @@ import A2CRDT
 import Synchronization
 
 public final class Quarantine: Sendable {
-    /// What the node has to write anew.
+    /// A key or a database that the repair rewrites.
     public enum Target: Hashable, Sendable {
         /// The key's value of this type. The part is `whole`.
         case key(DatabaseKey)
@@ -252,7 +252,7 @@ extension Quarantine.Choice {
         return true
     }
 
-    /// Whoever replaces a key after the skipped write has made all copies equal, be it a client or another node's repair.
+    /// A frame that has observed the skipped write and replaces a key makes its copies equal, so the key needs no repair.
     fileprivate func isCuredByClears(of frame: FrameContext) -> Bool {
         guard case .write(_, let stamp) = culprit, progress.targets != nil else { return false }
         return frame.clears(stamp)

@@ -1,4 +1,4 @@
-/// What a crashed process has written about its end. It has no values, but may name a key.
+/// The record of a crash, as the crashed process wrote it. It has no values, but may name a key.
 ///
 /// Each line is a field and its value. The signal handler writes the first group, and `CrashReporter` adds the second if it can.
 ///
@@ -31,7 +31,8 @@ struct CrashNote {
         return UInt64(words[2]).map { .write(partition: number, stamp: Stamp(rawValue: $0)) }
     }
 
-    /// What has happened, in one sentence without a subject. A finding names no key, which may be a session token.
+    /// The signal, the thread and its activity, as a sentence without a subject.
+    /// A finding names no key, which may be a session token.
     func summary(namesKeys: Bool) -> String {
         let thread = "\(self["signal"] ?? "a signal") in the thread \(self["thread"] ?? "?")"
         if let sender = self["sender"] { return "got \(thread) from process \(sender)" }

@@ -64,7 +64,7 @@ static void handle(int number, siginfo_t *info, void *context) {
     char *end = note;
     end += sprintf(end, "time %lld\n", now.tv_sec * 1000LL + now.tv_nsec / 1000000);
     end += sprintf(end, "signal SIG%s\nthread %s\n", sigabbrev_np(number), thread);
-    // What the thread was doing is not to blame for a signal from another process.
+    // The thread's activity is not the cause of a signal from another process.
     if (info->si_code <= 0 && info->si_pid != getpid()) {
         sprintf(end, "sender %d\n", info->si_pid);
     } else {

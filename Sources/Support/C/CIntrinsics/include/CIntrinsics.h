@@ -130,7 +130,7 @@ size_t *_Nonnull a2_visits(void);
 // The calling thread's observer of violated invariants. Only tests set one.
 void *_Nullable *_Nonnull a2_invariant_observer(void);
 
-// What a thread is working on, for the note of a crash. A field is zero while it does not apply.
+// A thread's current command, frame, key and keyspace, for the note of a crash. A field is zero while it does not apply.
 typedef struct {
     // The index of the command's row, plus one.
     size_t command;
