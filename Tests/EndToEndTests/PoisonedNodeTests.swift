@@ -6,7 +6,7 @@ extension EndToEnd {
     @Suite struct PoisonedNodes {
         @Test(
             "A crash names its cause, and a loop of crashes ends with its remedy",
-            arguments: ["under_load", "signal_from_outside", "undecodable_in_log"])
+            arguments: ["under_load", "signal_from_outside", "undecodable_in_log", "undecodable_from_peer"])
         func steps(name: String) throws { try runSteps(name, of: "poison.py") }
     }
 }

@@ -10,7 +10,7 @@ import Testing
 @testable import A2Simulator
 
 @Suite(.longRunning) struct UndecodableFrameTests {
-    /// The simulator stops at the first error in a log, so the fetch of the state that follows is not tested.
+    /// The simulator stops at the first error in a log, so poison.py tests the state transfer that follows.
     @Test("The receiver reports the frame") func report() {
         let scenario = Scenario.mesh(2)
         scenario.node(0).core.executor.context.pointee.records.append(0xFF as UInt8)

@@ -100,4 +100,21 @@ def undecodable_in_log():
         node.kill()
 
 
+def undecodable_from_peer():
+    """The author's snapshot keeps it from replaying the frame, which it then sends from its log."""
+    author, receiver = nodes = Cluster(2, "--fsync always --log-segment-bytes 1mb", peers="all", is_plain=True).nodes
+    await_agreement(nodes)
+    assert author.call("SET cart old") == b"OK" and author.call("WAIT 1 0") == 1
+    receiver.stop()
+    assert [author.call(line) for line in ("SET cart spoiled", "SET cart:later v", "SAVE")] == [b"OK"] * 3
+    author.stop()
+    spoil_value(*glob.glob(author.directory + "/log/*.a2l"), b"spoiled")
+    for node in nodes:
+        node.start()
+    await_agreement(nodes)
+    assert receiver.call("MGET cart cart:later") == [b"spoiled", b"v"]
+    assert receiver.log.count("cannot be decoded") == 1 and "protocol error" not in receiver.log
+    until(lambda: "write-undecodable" in str(receiver.call("A2.HEALTH")))
+
+
 run(globals())
