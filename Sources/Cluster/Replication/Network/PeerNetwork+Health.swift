@@ -9,7 +9,7 @@ import Synchronization
 
 extension PeerNetwork {
     func runDetector(_ now: Moment) {
-        guard health.startRound(now) else { return }
+        guard health.startRound(now, membersVersion: members.version) else { return }
         let others = members.present.map(\.replica).filter { $0 != replica }
         if others != detector.watched { detector.watch(others, now) }
         let isMemberAway = others.contains { peer($0)?.upstream == nil || peer($0)?.downstream == nil }
@@ -186,14 +186,16 @@ extension PeerNetwork {
 struct HealthWatch {
     /// Some member lacks a link with this node; nil before the first round.
     var isMemberAway: Bool?
+    private var watchedVersion: UInt64?
     private var nextMilliseconds: Int64 = 0
     private var nextSignMilliseconds: Int64 = 0
     private var nextStallReportMilliseconds: Int64 = 0
     private var deaths: [(replica: Replica, monotonicMilliseconds: Int64)] = []
 
-    /// True ten times a second.
-    mutating func startRound(_ now: Moment) -> Bool {
-        guard now.monotonicMilliseconds >= nextMilliseconds else { return false }
+    /// True ten times a second, and after each change of the members, because one that is not watched counts as failed.
+    mutating func startRound(_ now: Moment, membersVersion: UInt64) -> Bool {
+        let isOutdated = exchange(&watchedVersion, with: membersVersion) != membersVersion
+        guard isOutdated || now.monotonicMilliseconds >= nextMilliseconds else { return false }
         nextMilliseconds = now.monotonicMilliseconds + 100
         return true
     }
