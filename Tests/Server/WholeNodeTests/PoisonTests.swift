@@ -62,6 +62,30 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A node keeps a partition until it has repaired the write that it has skipped there") func movedPartition() {
+        simulate(Layout(regions: [3], copies: 2)) { cluster in
+            var hasWaited = false
+            cluster.onProbe = { _, name in
+                hasWaited = hasWaited || name == "a move waits for the repair of a skipped write"
+            }
+            // The repair has its turn by the clock, and may come before the move.
+            for round in 0..<12 where !hasWaited {
+                cluster.awaitPlacement()
+                cluster.plant("poison-\(round)-")
+                // Only the nodes that crash start again, and give up their partitions.
+                for node in cluster.nodes { node.options = ["weight=1"] }
+                cluster.followingRemedies { cluster.ask(cluster[1], "SET key\(round) poison-\(round)-") }
+                for node in cluster.nodes { cluster.expect("EXISTS key\(round)", at: node.id, gives: "0") }
+                cluster.changingPlacement {
+                    for node in cluster.nodes { cluster.ask(node, "CONFIG SET weight 100") }
+                    cluster.pass(milliseconds: 1000)
+                    cluster.awaitPlacement()
+                }
+            }
+            cluster.expect(hasWaited, "no move has met a pending repair")
+        }
+    }
+
     @Test("A skipped flush takes no key") func flush() {
         simulate(Layout()) { cluster in
             _ = cluster.ask(cluster[1], ["SET {a}s v", "RPUSH {a}l a b", "WAIT 2 0"].map(\.words))

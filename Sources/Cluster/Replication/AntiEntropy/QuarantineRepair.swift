@@ -31,13 +31,19 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
     func tick(_ now: Moment) {
         let repairs = node.quarantine.repairs
         dueMilliseconds = repairs.isEmpty ? .max : now.monotonicMilliseconds + Self.pollMilliseconds
-        // A node that has not caught up would write outdated values.
-        guard !repairs.isEmpty, hasTurn(now), !node.isStarting, node.serviceVerdict().obstacle == nil else { return }
+        guard !repairs.isEmpty, hasTurn(now), !node.isStarting, hasCaughtUp else { return }
         for (culprit, partition, targets) in repairs
         where replicator.executor.repair(culprit, in: partition, targets: targets) {
             probe("the keys of a skipped frame are written anew")
             log(.notice, "\(culprit) is left out, and all nodes get this node's values for its keys")
         }
+    }
+
+    /// Otherwise the node would write outdated values. One that leaves keeps its partitions until it has repaired them.
+    private var hasCaughtUp: Bool {
+        guard let obstacle = node.serviceVerdict().obstacle else { return true }
+        return obstacle.cause == .other && network.membership.isDraining && network.counters.freshness == .current
+            && network.detector.stall == nil
     }
 
     /// The second half of each turn is left for its frames to arrive.

@@ -146,6 +146,13 @@ struct MoveReview<Locking: PartitionLocking> {
     // MARK: Dropping
 
     private mutating func advanceSpare(_ partition: Int, _ leaving: inout LeavingTimes) {
+        // Peers may have this node's state without the write, and only this node knows the keys that it has changed.
+        if network.node.quarantine.repairs.contains(where: { $0.partition == partition }) {
+            probe("a move waits for the repair of a skipped write")
+            next[partition] = .confirmed
+            leaving.sinceMilliseconds[partition] = nil
+            return wait(partition, .skippedWrite)
+        }
         let holders = plan.isEmpty ? [] : plan[partition]
         let awaited = holders.filter { !isStaying(partition, on: $0) }
         guard !holders.isEmpty, awaited.isEmpty else {

@@ -6,7 +6,7 @@ import Synchronization
 /// Why a move of this node has not finished.
 public struct MoveWait: Equatable, Sendable {
     public enum Reason: Sendable {
-        case memory, turn, base, answers, holders, settling, quotas
+        case memory, turn, base, answers, holders, settling, quotas, skippedWrite
 
         public var text: String {
             switch self {
@@ -17,6 +17,7 @@ public struct MoveWait: Equatable, Sendable {
             case .holders: "the planned holders"
             case .quotas: "the handover of its quotas"
             case .settling: "causal stability"
+            case .skippedWrite: "the repair of a skipped write"
             }
         }
     }
