@@ -14,12 +14,20 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// See `MemoryShares`.
     private let mergedLimit = Atomic<Int>(.max / 2)
     private let workingLimit = Atomic<Int>(.max / 2)
+    private let removalBytes = Atomic<Int>(0)
     /// The size of the peers' states that wait for memory.
     public let unmergedBytes = Atomic<Int>(0)
     private let data = Atomic<Int>(0)
     private let peak = Atomic<Int>(0)
     /// Memory of clients: incomplete requests, queued commands and replies.
     public let clientBytes = Atomic<Int>(0)
+    /// A client's buffers count in `clientBytes` from this size on. Smaller ones are the cost of maxclients.
+    public let uncountedClientBytes = Atomic<Int>(64 << 10)
+    private let granted = Atomic<Int>(0)
+    /// The sum of all grants since the start.
+    public let grantedTotalBytes = Atomic<Int>(0)
+    /// The table of CLIENT TRACKING.
+    let trackedBytes = Atomic<Int>(0)
     /// Client writes refused because memory is full.
     public let writesRefused = Atomic<UInt64>(0)
     /// DEBUG SET-ACTIVE-EXPIRE 0 stops the sweep; reads still hide expired keys.
@@ -154,8 +162,21 @@ public struct MemoryBudget: ~Copyable, Sendable {
     }
 
     /// The memory that requests and replies can take before the process reaches its limit.
-    public var spareBytes: Int {
-        min(workingLimit.load(ordering: .relaxed), ceilingBytes + ceilingBytes / 64) - dataBytes
+    public var spareBytes: Int { workingBytes - dataBytes - trackedBytes.load(ordering: .relaxed) - grantedBytes }
+
+    private var workingBytes: Int { min(workingLimit.load(ordering: .relaxed), ceilingBytes + ceilingBytes / 64) }
+
+    /// The table lasts, so it gets a part of the memory that the data will not need.
+    var trackedBytesMax: Int { max((workingBytes - max(dataBytes, enforcedBytes)) / 4, 4 << 20) }
+
+    /// How much an index may grow. It has a margin beyond `mergedBytesMax`, which the writes of peers can reach.
+    public var roomForIndexesBytes: Int { indexRetryBytes + indexMarginBytes }
+
+    /// The size of an index that fits without that margin.
+    var indexRetryBytes: Int { mergedLimit.load(ordering: .relaxed) - dataBytes }
+
+    private var indexMarginBytes: Int {
+        max(workingLimit.load(ordering: .relaxed) - mergedLimit.load(ordering: .relaxed), 0) / 2
     }
 
     /// Whether the peers have brought the data to the most that the process can hold.
@@ -182,12 +203,16 @@ public struct MemoryBudget: ~Copyable, Sendable {
         return bytes <= roomForPeersBytes || isStaged && bytes <= room || bytes < limit / 1024 && -room < limit / 32
     }
 
-    /// Whether the clients hold more than they may together, so that one of them has to be closed.
-    public var areClientsOverLimit: Bool {
-        // The request that is always granted may have a buffer of twice its size.
-        let sharedBytes = RequestMemory.sharedBytesMax(limitBytes, dataBytes, spareBytes)
-        return clientBytes.load(ordering: .relaxed) > max(sharedBytes, 2 * RequestMemory.bytesMin)
+    /// The request that is always granted may have a buffer of twice its size.
+    private var clientBytesMax: Int {
+        max(RequestMemory.sharedBytesMax(limitBytes, dataBytes, spareBytes), 2 * RequestMemory.bytesMin)
     }
+
+    /// Whether the clients hold more than they may together, so that one of them has to be closed.
+    public var areClientsOverLimit: Bool { clientBytes.load(ordering: .relaxed) > clientBytesMax }
+
+    /// Whether the clients hold so much that large requests have to wait in their sockets.
+    public var areClientsNearLimit: Bool { clientBytes.load(ordering: .relaxed) > clientBytesMax / 2 }
 
     /// The most data that client memory pressure may evict. Client buffers are temporary, whereas an evicted key is
     /// lost on every node.
@@ -195,12 +220,49 @@ public struct MemoryBudget: ~Copyable, Sendable {
 
     /// Whether a client may send a large argument. With an eviction policy or a tier, the command makes its own room.
     public var hasRoomForArguments: Bool {
+        if clientBytes.load(ordering: .relaxed) > max(spareBytes, 3 * RequestMemory.bytesMin) { return false }
         if !makesRoom { return !isOverLimit }
         let limit = limitBytes
         return limit == 0 || clientBytes.load(ordering: .relaxed) <= limit / 2
     }
 
     public func countRefusedWrite() { writesRefused.add(1, ordering: .relaxed) }
+
+    // MARK: Grants
+
+    public var grantedBytes: Int { granted.load(ordering: .relaxed) }
+
+    /// The most that `grant` would give now. A full node still runs one request of `RequestMemory.bytesMin` at a time.
+    public func grantableBytes(for purpose: MemoryGrant.Purpose) -> Int { grantsMax(for: purpose) - grantedBytes }
+
+    private func grantsMax(for purpose: MemoryGrant.Purpose) -> Int {
+        let usedBytes = dataBytes + clientBytes.load(ordering: .relaxed) + trackedBytes.load(ordering: .relaxed)
+        let bytes = max(workingBytes - usedBytes, RequestMemory.bytesMin)
+        return purpose == .removal ? bytes + removalBytes.load(ordering: .relaxed) : bytes
+    }
+
+    /// Raises a grant of `heldBytes` to `bytes`. It never waits, so the caller may hold partitions. Returns false, and
+    /// changes nothing, if the memory is not free.
+    public func grant(_ bytes: Int, held heldBytes: inout Int, for purpose: MemoryGrant.Purpose) -> Bool {
+        guard bytes > max(heldBytes, MemoryGrant.ungrantedBytesMax) else { return true }
+        let totalMax = grantsMax(for: purpose)
+        guard bytes <= totalMax else { return false }
+        // A caller that grows in small steps does not touch the counter each time.
+        let wanted = heldBytes > 0 ? max(bytes, heldBytes + MemoryGrant.ungrantedBytesMax / 4) : bytes
+        guard granted.add(wanted - heldBytes, ordering: .relaxed).newValue <= totalMax else {
+            granted.subtract(wanted - heldBytes, ordering: .relaxed)
+            return false
+        }
+        grantedTotalBytes.wrappingAdd(wanted - heldBytes, ordering: .relaxed)
+        heldBytes = wanted
+        return true
+    }
+
+    public func endGrant(held heldBytes: inout Int) {
+        guard heldBytes > 0 else { return }
+        let left = granted.subtract(exchange(&heldBytes, with: 0), ordering: .relaxed).newValue
+        invariant(left >= 0, "more memory is returned than was granted")
+    }
 
     // MARK: The tier
 
@@ -273,6 +335,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
         }
         mergedLimit.store(shares.mergedBytesMax, ordering: .relaxed)
         workingLimit.store(shares.workingBytesMax, ordering: .relaxed)
+        removalBytes.store(max(shares.residentBytesMax - shares.workingBytesMax, 0) / 2, ordering: .relaxed)
         samples.store(settings.integer(.maxmemorySamples), ordering: .relaxed)
         policy.store(Self.policy(named: settings.text(.maxmemoryPolicy)).rawValue, ordering: .relaxed)
         frequencyLogFactor.store(settings.integer(.lfuLogFactor), ordering: .relaxed)

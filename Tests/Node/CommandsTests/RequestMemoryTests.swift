@@ -169,6 +169,6 @@ import Testing
         for _ in 0..<1000 { _ = harness("XADD", "jobs", "*", "a", "1") }
         _ = harness("XGROUP", "CREATE", "jobs", "group", "0")
         _ = harness("XREADGROUP", "GROUP", "group", Self.large, "STREAMS", "jobs", ">")
-        #expect(harness("XPENDING", "jobs", "group").hasPrefix("*4 :168 "))
+        #expect(harness("XPENDING", "jobs", "group").hasPrefix("*4 :84 "))
     }
 }

@@ -41,6 +41,8 @@ public struct ExecutionContext: ~Copyable {
     /// Log entries other than local frames: data from peers, and node events.
     public var logEntriesWritten: UInt64 = 0
     public var frameBytes: UInt64 = 0
+    /// The memory that the node has granted to the running command or draft. The executor returns it after the commit.
+    public var grantedBytes = 0
     /// For the one command that runs next.
     public var preparedStore: PreparedStore?
     /// For the one frame that is merged next.

@@ -221,6 +221,8 @@ struct InfoReport {
             ("a2_memory_enforced", "\(node.memory.enforcedBytes)"),
             ("a2_memory_merged_max", "\(node.memory.mergedBytesMax)"),
             ("a2_memory_unmerged", "\(node.memory.unmergedBytes.load(ordering: .relaxed))"),
+            ("a2_memory_granted", "\(node.memory.grantedBytes)"),
+            ("a2_memory_granted_total", "\(node.memory.grantedTotalBytes.load(ordering: .relaxed))"),
             ("a2_memory_shares", shares.joined(separator: ",")),
             ("a2_memory_unaccounted", "\(max(unaccountedBytes, 0))"),
         ]

@@ -261,9 +261,11 @@ private struct GeoRequest {
         let distance: Double
     }
 
-    func matches() -> [Match] {
+    func matches(for call: borrowing Invocation) throws(CommandError) -> [Match] {
         guard let members else { return [] }
         var matches: [Match] = []
+        var nameBytes = 0
+        var failure: CommandError?
         for cell in shape.cells where !takesAny || matches.count < count {
             let (low, high) = cell.scores
             let first = members.count(below: low, includingEqual: false)
@@ -271,6 +273,11 @@ private struct GeoRequest {
             members.visit(places) { member in
                 let point = GeoCell(score: member.score).center
                 if let distance = shape.distance(to: point) {
+                    nameBytes += member.name.count
+                    do throws(CommandError) { try call.requireMemory(toList: matches.count, bytes: nameBytes) } catch {
+                        failure = error
+                        return false
+                    }
                     matches.append(
                         Match(
                             name: member.name.array, score: member.score, point: point,
@@ -278,6 +285,7 @@ private struct GeoRequest {
                 }
                 return !takesAny || matches.count < count
             }
+            if let failure { throw failure }
         }
         switch order {
         case .none: break
@@ -291,8 +299,9 @@ private struct GeoRequest {
 
 private func search(_ call: inout Invocation, _ kind: GeoRequest.Kind) throws(CommandError) {
     let request = try GeoRequest(call, kind)
-    let matches = request.matches()
+    let matches = try request.matches(for: call)
     if let destination = request.destination {
+        try call.requireMemory(toWrite: 2 * matches.count, bytes: matches.reduce(0) { $0 + $1.name.count })
         var stored = ScoredNames()
         for match in matches {
             match.name.withView { stored.append($0, request.storesDistance ? match.distance : match.score) }

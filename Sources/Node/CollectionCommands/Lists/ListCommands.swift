@@ -218,6 +218,7 @@ private func remove(_ call: inout Invocation) throws(CommandError) {
     guard let list = try call.collectionToChange(1, .list) else { return call.reply.integer(0) }
     let limit = count == 0 ? Int.max : Int(clamping: count.magnitude)
     let places = list.places(of: call.arguments[3], limit: limit, reversed: count < 0).sortedInline(by: >)
+    try call.requireMemory(toRemove: places.count, from: list)
     // Remove from the back, so that earlier indexes stay valid.
     for index in list.batch(places.indices) { list.remove(places[index]..<places[index] + 1) }
     if !places.isEmpty { list.notify("lrem") }

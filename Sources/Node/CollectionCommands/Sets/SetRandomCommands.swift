@@ -33,6 +33,7 @@ private func pop(_ call: inout Invocation) throws(CommandError) {
     guard let set = try call.collectionToChange(1, .set), wanted > 0 else {
         return call.reply.set(0)
     }
+    try call.requireMemory(toRemove: min(wanted, set.count), from: set)
     var popped = NameList()
     set.randomElements(wanted) { element in
         popped.append(element.name)

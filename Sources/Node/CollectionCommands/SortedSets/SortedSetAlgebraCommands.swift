@@ -78,6 +78,7 @@ private func reading(
         arguments: arguments, summary: summary, since: "6.2.0", group: "sorted-set", complexity: complexity
     ) { (call) throws(CommandError) in
         let request = try SetRequest(call, operation, countedAt: 1, .replies)
+        try request.requireMemory(for: call)
         let members = request.result()
         call.reply.beginMembers(members.count, withScores: request.withScores)
         members.forEach { call.reply.member($0, request.withScores ? $1 : nil) }
@@ -179,6 +180,19 @@ private struct SetRequest {
                 throw .syntax
             }
         }
+    }
+
+    func requireMemory(for call: borrowing Invocation) throws(CommandError) {
+        let present = sources.compactMap(\.self)
+        let largestResult: [CollectionHandle] =
+            switch operation {
+            case .union: present
+            case .intersection: Array(present.sorted { $0.count < $1.count }.prefix(1))
+            case .difference: sources.prefix(1).compactMap(\.self)
+            }
+        try call.requireMemory(
+            toList: largestResult.reduce(0) { $0 + $1.count },
+            bytes: largestResult.reduce(0) { $0 + $1.key.footprintBytes })
     }
 
     /// Sorted by score.

@@ -51,6 +51,7 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
             return call.reply.array(0)
         }
         let places = members.places(end, wanted ?? 1)
+        try call.requireMemory(toRemove: places.count, from: members)
         // One member is a flat pair in either protocol.
         if wanted == nil { call.reply.array(2) } else { call.reply.beginMembers(places.count, withScores: true) }
         members.visit(places, reversed: end == .right) { member in
@@ -84,6 +85,7 @@ private func popFirst(_ call: inout Invocation) throws(CommandError) {
     for index in options.keys {
         guard let members = try call.collectionToChange(index, .sortedSet) else { continue }
         let places = members.places(isLowest ? .left : .right, wanted)
+        try call.requireMemory(toRemove: places.count, from: members)
         call.reply.array(2)
         call.reply.bulk(call.arguments[index])
         call.reply.array(places.count)

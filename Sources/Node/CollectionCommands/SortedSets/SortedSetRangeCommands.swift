@@ -106,6 +106,7 @@ private func removal(
             return call.reply.integer(0)
         }
         let places = members.places(of: range)
+        try call.requireMemory(toRemove: places.count, from: members)
         members.remove(places)
         if !places.isEmpty { members.notify(name) }
         call.reply.integer(places.count)

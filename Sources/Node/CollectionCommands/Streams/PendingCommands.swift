@@ -235,7 +235,9 @@ private func claimIdle(_ call: inout Invocation) throws(CommandError) {
         index += 1
     }
     let group = try call.group(of: call.streamToChange(1))
-    limit = min(limit, call.pendingEntriesMax(nameBytes: call.claimNameBytes))
+    let wanted = min(limit, group.stream.cells.count)
+    let granted = call.grantPendingEntries(wanted, nameBytes: call.claimNameBytes)
+    if granted < wanted { limit = granted }
     let rule = call.reclaiming(in: group, idleMilliseconds: idle)
     var claimed = [(id: StreamID, former: StreamClaim)]()
     var deleted = [StreamID]()

@@ -56,8 +56,13 @@ private struct ReadRequest {
         if isOfGroup, group == nil { throw .fixed("ERR Missing GROUP option for XREADGROUP") }
         guard let group else { return }
         // COUNT is an upper bound, so a consumer with a very long name gets fewer entries at a time.
-        let entriesMax = call.pendingEntriesMax(nameBytes: arguments[group].count + arguments[group + 1].count)
-        limit = min(limit, max(entriesMax / max(keys.count, 1), 1))
+        var wanted = 0
+        for index in keys where call.mayLook(at: index) {
+            wanted += limit <= 1000 ? limit : min(limit, call.key(index).peekCollection()?.count ?? 0)
+        }
+        let granted = call.grantPendingEntries(
+            wanted, nameBytes: arguments[group].count + arguments[group + 1].count)
+        if granted < wanted { limit = min(limit, max(granted / keys.count, 1)) }
     }
 
     /// Returns the number of arguments consumed.

@@ -90,6 +90,11 @@ public struct Invocation: ~Copyable {
 
     var hasPreparedStore: Bool { context.pointee.preparedStore != nil }
 
+    var grantedBytes: Int {
+        get { context.pointee.grantedBytes }
+        nonmutating set { context.pointee.grantedBytes = newValue }
+    }
+
     public var accessClock: AccessClock {
         get { context.pointee.access }
         nonmutating set { context.pointee.access = newValue }

@@ -1,26 +1,104 @@
-/// The bounds of `RequestMemory`, for handlers whose values or replies can be much larger than their arguments.
+/// The memory of handlers whose values, replies or working memory can be much larger than their arguments.
+///
+/// A handler asks before it writes anything. `RequestMemory` bounds what it may take, and a grant makes sure that the
+/// process has it. The estimates are upper bounds of what the script memory_sweep.py measures, on the node and on a peer.
 import A2Base
+import A2Keyspace
 import A2NodeState
 
 extension Invocation {
-    /// How much this command may grow the data. Its arguments are already counted as client memory.
-    public var valueBytesMax: Int { min(RequestMemory(node).valueBytesMax, .max / 2) + arguments.totalBytes }
+    /// The working memory for each element that is written or removed: its entry in the draft, and its record.
+    private static var bytesPerWrittenElement: Int { 192 }
+    /// The same for an element that is copied to an array of its own, to be sorted.
+    private static var bytesPerListedElement: Int { 128 }
+    /// A command with fewer arguments needs no grant for them.
+    @inline(__always) public static var ungrantedArgumentsMax: Int { 8192 }
 
-    /// To be called before a value grows by more than its arguments.
+    /// How much this command may grow the data. Its arguments are already counted as client memory.
+    public var valueBytesMax: Int { min(RequestMemory(node).valueBytesMax, .max / 8) + arguments.totalBytes }
+
+    /// Raises the command's grant to `bytes`.
+    @inline(__always)
+    public func requireGrant(bytes: Int, for purpose: MemoryGrant.Purpose = .work) throws(CommandError) {
+        if bytes > MemoryGrant.ungrantedBytesMax { try growGrant(to: bytes, for: purpose) }
+    }
+
+    @inline(never)
+    private func growGrant(to bytes: Int, for purpose: MemoryGrant.Purpose) throws(CommandError) {
+        // The primary has run the command already, and a refusal would end the replication.
+        if replaysPrimary { return }
+        var heldBytes = grantedBytes
+        guard node.memory.grant(bytes, held: &heldBytes, for: purpose) else {
+            throw .lacksMemory(neededBytes: bytes, freeBytes: heldBytes + node.memory.grantableBytes(for: purpose))
+        }
+        grantedBytes = heldBytes
+    }
+
+    /// To be called before a value grows by more than its arguments. A peer has it in a message, a frame and its key.
     @inline(__always)
     public func requireMemory(valueBytes: Int) throws(CommandError) {
+        guard valueBytes > MemoryGrant.ungrantedBytesMax / 3 else { return }
         if valueBytes > RequestMemory.bytesMin, valueBytes > valueBytesMax { throw RequestMemory(node).refusal }
+        try requireGrant(bytes: 3 * valueBytes)
     }
 
     public func requireMemory(temporaryBytes: Int) throws(CommandError) {
         if temporaryBytes > RequestMemory.bytesMin, temporaryBytes > RequestMemory(node).temporaryBytesMax {
             throw RequestMemory(node).refusal
         }
+        try requireGrant(bytes: temporaryBytes)
     }
 
-    /// How many pending entries this command may write. Each stores its group and consumer names.
-    public func pendingEntriesMax(nameBytes: Int) -> Int { max(valueBytesMax / max(nameBytes, 1), 1) }
+    /// For new elements that have `bytes` together.
+    public func requireMemory(toWrite count: Int, bytes: Int) throws(CommandError) {
+        try requireGrant(bytes: count * Self.bytesPerWrittenElement + 4 * bytes)
+    }
+
+    /// For copies of elements that have `bytes` together.
+    public func requireMemory(toList count: Int, bytes: Int) throws(CommandError) {
+        try requireGrant(bytes: count * Self.bytesPerListedElement + 2 * bytes)
+    }
+
+    /// For elements that get a record each.
+    @inline(__always)
+    public func requireMemory(toRemove count: Int, from collection: CollectionHandle) throws(CommandError) {
+        guard count > 64 else { return }
+        let bytes = count * Self.bytesPerWrittenElement + 2 * collection.footprintBytes(ofElements: count)
+        try requireGrant(bytes: bytes, for: .removal)
+    }
+
+    /// Each argument may be a key or an element. Two of them make a member of a sorted set, which costs the most.
+    @inline(never)
+    public func requireMemoryForArguments() throws(CommandError) {
+        let flags = command.pointee.flags
+        let bytesPerArgument =
+            flags.contains(.denyOutOfMemory) ? 2 * Self.bytesPerWrittenElement : Self.bytesPerListedElement
+        try requireGrant(
+            bytes: arguments.count * bytesPerArgument + (flags.contains(.write) ? 2 * arguments.totalBytes : 0),
+            for: flags.contains(.write) && !flags.contains(.denyOutOfMemory) ? .removal : .work)
+    }
+
+    /// How many of `wanted` pending entries this command may write. Each stores its group and consumer names.
+    public func grantPendingEntries(_ wanted: Int, nameBytes: Int) -> Int {
+        let entryBytes = 2 * (nameBytes + Self.bytesPerWrittenElement)
+        let ungrantedCount = max(MemoryGrant.ungrantedBytesMax / entryBytes, 1)
+        guard wanted > ungrantedCount else { return wanted }
+        let bytesMax = max(node.memory.grantableBytes(for: .work) / 2, MemoryGrant.ungrantedBytesMax)
+        let count = min(wanted, max(min(valueBytesMax, bytesMax) / entryBytes, 1))
+        return (try? requireGrant(bytes: count * entryBytes)) == nil ? ungrantedCount : count
+    }
 
     /// A size-limited list for the parts of a collection that will be stored.
     public func boundedList() -> NameList { NameList(bytesMax: valueBytesMax, overheadBytes: 32) }
+}
+
+extension KeyHandle {
+    public var footprintBytes: Int { describe()?.footprintBytes ?? 0 }
+}
+
+extension CollectionHandle {
+    /// The memory of this many elements of average size.
+    public func footprintBytes(ofElements wanted: Int) -> Int {
+        wanted >= count ? key.footprintBytes : (key.footprintBytes / count + 1) * wanted
+    }
 }

@@ -47,6 +47,31 @@ public struct StorePlan {
         try call.requireShortName(at: destination, writes: elements(of: call))
     }
 
+    /// A prepared store has its own grant, and SORT asks as it goes. The caller holds the partition locks.
+    public static func requireMemory(for call: borrowing Invocation) throws(CommandError) {
+        if call.hasPreparedStore || call.command.pointee.reach == .sort { return }
+        try call.requireGrant(bytes: StorePlan(call).neededBytes(for: call, inParts: false))
+    }
+
+    /// The result exists as cells and as records, and a computed one also in the form that the handler builds. In parts,
+    /// the handler works on a copy of its sources. The caller holds the partition locks.
+    public func neededBytes(for call: borrowing Invocation, inParts: Bool) -> Int {
+        guard destination != nil else { return 0 }
+        var count = 0
+        var bytes = 0
+        for source in sources {
+            count += call.key(source).peekCollection()?.count ?? 0
+            bytes += call.key(source).footprintBytes
+        }
+        func copyBytes(ofElements wanted: Int) -> Int {
+            wanted * Self.bytesPerCopiedElement + 3 * (wanted >= count ? bytes : (bytes / count + 1) * wanted)
+        }
+        if isCopy { return copyBytes(ofElements: count) }
+        return 2 * copyBytes(ofElements: max(Self.elements(of: call), 0)) + (inParts ? 3 * bytes : 0)
+    }
+
+    private static var bytesPerCopiedElement: Int { 96 }
+
     /// Estimates how many elements the command reads. The caller holds the partition locks.
     public static func elements(of call: borrowing Invocation) -> Int {
         var first = -1

@@ -10,16 +10,22 @@ import A2RESP
 public final class BulkList {
     public private(set) var count = 0
     private var blocks: [CountedBlock] = []
+    private var byteCount = 0
+    private let grant: MemoryGrant?
+    /// Set once the list has got no memory. It is then incomplete, and the command has to reply with this.
+    public private(set) var failure: CommandError?
 
     private static let blockBytes = 64 * 1024
 
-    public init() {}
+    /// Without `node`, the caller bounds the size.
+    public init(grantedBy node: Node? = nil) { grant = node.map { MemoryGrant(on: $0) } }
 
     deinit {
         for block in blocks { block.release() }
     }
 
     public func append(_ name: ByteView) {
+        if failure != nil { return }
         count += 1
         let block = block(withRoomFor: name.count + 25)
         var place = block.bytes + block.count
@@ -55,6 +61,8 @@ public final class BulkList {
         if let last = blocks.last, last.capacity - last.count >= bytes { return last }
         let block = CountedBlock.allocate(capacity: max(bytes, blocks.isEmpty ? 4096 : Self.blockBytes))
         blocks.append(block)
+        byteCount += block.capacity
+        do { try grant?.grow(to: byteCount) } catch { failure = error }
         return block
     }
 

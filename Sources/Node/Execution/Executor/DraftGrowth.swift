@@ -10,6 +10,7 @@ import A2RESP
 
 struct DraftGrowth {
     private var bytes: Int
+    private var commandCount = 0
 
     /// A script mostly uses a key several times, so cold values stay loaded up to this size.
     private static var borrowedBytesMax: Int { workLimit(4 << 20, small: 0) }
@@ -30,6 +31,9 @@ struct DraftGrowth {
             let memory = RequestMemory(call.node)
             if bytes > memory.valueBytesMax { throw memory.refusal }
         }
+        commandCount += 1
+        // The commit adds the records, and a peer needs as much again.
+        try call.requireMemory(toWrite: commandCount, bytes: max(bytes, 0))
         let before = Self.footprintBytes(call.context, call.partitions, named)
         run(&call)
         if call.node.memory.hasTier, bytes > Self.borrowedBytesMax {

@@ -43,6 +43,7 @@ extension Executor {
             if parksPartitions { node.parked.removeAll() }
             guard let interruption = interruption.take() else { break }
             undo(held, reply, to: mark)
+            endGrant()
             session.pointee.database = database
             session.pointee.user = user
             reply.pointee.protocolVersion = version

@@ -2,6 +2,7 @@
 ///
 /// A tier is filled first. Then expired keys are removed, under every policy. An eviction is an ordinary delete with
 /// its own frame.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Keyspace
@@ -17,6 +18,30 @@ extension Executor {
         if !partition.pointee.indexes.isEmpty, partition.pointee.indexes.rest == nil, keyspaces.scope == nil {
             unindexed.insert(index)
         }
+    }
+
+    @inline(never)
+    func returnGrantedMemory() {
+        let place = context
+        var heldBytes = exchange(&place.pointee.grantedBytes, with: 0)
+        node.memory.endGrant(held: &heldBytes)
+    }
+
+    /// For a write with arguments of megabytes, which its frame copies. Nil if the log and the memory have room for it.
+    public func refusal(ofLargeWrite bytes: Int) -> CommandError? {
+        if node.backlog.log?.hasReservedSpace(upTo: node.backlog.end + UInt64(bytes)) == false,
+            let freeBytes = node.persistence.withLock({ $0.diskSpace?.freeBytes }), freeBytes < bytes + bytes / 16
+        {
+            return .built(
+                "MISCONF The write-ahead log has no room for a write of \(String(humanBytes: bytes)), because only "
+                    + "\(String(humanBytes: freeBytes)) is free on its disk")
+        }
+        let place = context
+        var heldBytes = place.pointee.grantedBytes
+        defer { place.pointee.grantedBytes = heldBytes }
+        if node.memory.grant(2 * bytes, held: &heldBytes, for: .work) { return nil }
+        node.memory.countRefusedWrite()
+        return .lacksMemory(neededBytes: 2 * bytes, freeBytes: node.memory.grantableBytes(for: .work))
     }
 
     /// An index takes or frees the memory of a write only when it reads the key. If that were left to upkeep, writers

@@ -21,6 +21,17 @@ extension Executor {
             partitions: partitions, node: node)
         let plan = StorePlan(call)
         guard let destination = plan.destination else { return run(&self) }
+        let grant = MemoryGrant(on: node)
+        let named = partitions(of: command, arguments)
+        named.forEach { locking.acquire($0) }
+        let neededBytes = plan.neededBytes(for: call, inParts: true)
+        named.forEach {
+            partitions[$0].pointee.closeEmptyDraft()
+            locking.release($0)
+        }
+        // The command needs less in one piece, and gets the error there if that is too much as well.
+        guard (try? grant.grow(to: neededBytes)) != nil else { return run(&self) }
+        defer { grant.end() }
         var names: Set<[UInt8]> = []
         let sources = plan.sources.filter { names.insert(arguments[$0].array).inserted }.map { call.key($0) }
         node.scripts.copiedKeys.withLock { $0 = names }
@@ -29,6 +40,7 @@ extension Executor {
         let prepared =
             plan.isCopy ? sources.first.flatMap { copy($0, to: destination) } : compute(call, sources, destination)
         prepared?.sources = sources
+        if prepared == nil { grant.end() }
         context.pointee.preparedStore = prepared
         run(&self)
         context.pointee.preparedStore = nil
@@ -91,6 +103,8 @@ private final class PrivatePartition {
         partition.initialize(to: Partition(index: 0, replica: node.replica, hashSeed: outer.pointee.random.next()))
         context.initialize(to: ExecutionContext(random: outer.pointee.random))
         context.pointee.nowMilliseconds = outer.pointee.nowMilliseconds
+        // The grant of `runInParts` covers the handler.
+        context.pointee.grantedBytes = .max / 2
     }
 
     deinit {

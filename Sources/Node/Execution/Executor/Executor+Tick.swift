@@ -7,6 +7,8 @@ extension Executor {
     /// Publishes this loop's counters for INFO and picks up changed settings.
     public mutating func publishCounters() {
         samplePace.tick()
+        // A command that was admitted with a grant may have had to wait instead of running.
+        endGrant()
         publishCounts()
         node.memory.refresh(&context.pointee.access)
         // One loop measures for all.

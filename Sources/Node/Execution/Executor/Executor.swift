@@ -78,6 +78,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     }
 
     deinit {
+        var heldBytes = context.pointee.grantedBytes
+        node.memory.endGrant(held: &heldBytes)
         context.deinitialize(count: 1)
         context.deallocate()
     }
@@ -115,6 +117,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             partitions: partitions, node: node)
         guard command.pointee.hasKeys else {
             invoke(&call)
+            endGrant()
             notifyListeners()
             return call.effect
         }
@@ -180,6 +183,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             written.forEach { partitions[$0].pointee.closeEmptyDraft() }
         }
         if context.pointee.drafts { context.pointee.endDraft() }
+        endGrant()
         if !served.isEmpty, keyspaces.scope == nil { postServed() }
         notifyListeners(hasServed: serves)
         written.forEach {
@@ -198,9 +202,13 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     public mutating func commitOne(_ index: Int) {
         frames.commit(partitions[index], context, isGrouped: false)
         if context.pointee.drafts { context.pointee.endDraft() }
+        endGrant()
         if node.memory.limitBytes > 0 { reportMemory(of: index) }
         notifyListeners()
     }
+
+    @inline(__always)
+    func endGrant() { if context.pointee.grantedBytes != 0 { returnGrantedMemory() } }
 
     /// Call before the first command of a batch.
     @inline(__always)
@@ -213,6 +221,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         defer { Activity.endCommand(outer) }
         call.claimCells()
         do {
+            if call.arguments.count > Invocation.ungrantedArgumentsMax { try call.requireMemoryForArguments() }
             try call.command.handler(&call)
         } catch {
             if isHandedOver(&call, after: error) { return }
@@ -257,6 +266,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         {
             call.session.hasUnauditedFailure = true
         }
+        // The other commands of a transaction must not take effect without this one.
+        if call.isInTransaction, error.isLackOfMemory { call.effect = .rollBack(error) }
         refuse(error, call.replyPointer, of: call.command, user: call.session.user)
     }
 

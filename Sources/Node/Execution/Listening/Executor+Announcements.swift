@@ -82,7 +82,10 @@ extension Executor {
     @inline(__always)
     mutating func invokeObserved(_ call: inout Invocation) {
         if call.command.pointee.flags.contains(.copiesElements) {
-            do { try StorePlan.requireShortName(for: call) } catch {
+            do {
+                try StorePlan.requireShortName(for: call)
+                try StorePlan.requireMemory(for: call)
+            } catch {
                 fail(&call, error)
                 return count(&call)
             }

@@ -62,6 +62,7 @@ extension DumpPayload {
         guard reader.isValid else { throw badFormat }
         if type == typeString {
             var value = ByteBuffer(capacity: 64)
+            try call.requireMemory(valueBytes: RDBString.expandedLength(at: reader))
             try readString(into: &value)
             return .string(value)
         }
@@ -79,6 +80,7 @@ extension DumpPayload {
         if parts.hasOverflowed { throw refusal }
         guard isWhole, parts.count > 0 else { throw badFormat }
         try call.requireShortName(at: 1, writes: parts.count / form.partsPerElement)
+        try call.requireMemory(toWrite: parts.count, bytes: parts.view.count)
         if form.type == .quota {
             var words: [[UInt8]] = []
             NameList.forEach(in: parts.view) { words.append($0.array) }
@@ -105,6 +107,9 @@ enum RestoredValue: ~Copyable {
 
 @Sendable
 private func dump(_ call: inout Invocation) throws(CommandError) {
+    // A cold value has its size only once it is loaded.
+    _ = call.key(1).peekCollection()
+    try call.requireGrant(bytes: 2 * call.key(1).footprintBytes)
     guard let payload = call.dumpPayload(of: call.key(1)) else { return call.reply.null() }
     call.reply.bulk(payload.view)
 }

@@ -31,7 +31,7 @@ let scanCommands: [Command] = [
 private func scan(_ call: inout Invocation) throws(CommandError) {
     guard let number = call.arguments[1].scanCursor else { throw .fixed("ERR invalid cursor") }
     let options = try ScanOptions(call.arguments, from: 2, of: nil)
-    let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys)
+    let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys, on: call.node)
     let inKeyspace = KeyspaceCursor(number)
     let listed = call.listedPartitions
     walk.author = CursorAuthor(call)
@@ -80,7 +80,7 @@ private func scanCluster(_ call: inout Invocation) throws(CommandError) {
         throw .fixed(
             "ERR CLUSTERSCAN cannot list the keys of a strong keyspace: use SCAN, or a MATCH that excludes them")
     }
-    let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys)
+    let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys, on: call.node)
     let process = String(call.node.identity.runID.prefix(8))
     walk.process = process
     let first = options.slot.map { $0 / Slots.perPartition }
@@ -129,14 +129,15 @@ private final class ScanWalk: Walk {
     private var position: UInt64 = 0
     private var seen: Int64 = 0
     private var bucketsVisited: Int64 = 0
-    private var found = BulkList()
+    private let found: BulkList
     /// At first, the cursor that follows the last partition.
     var nextCursor: UInt64 = 0
 
     /// Bounds the buckets visited per requested key, since the table may be sparse or few keys may match.
     private static let bucketsPerKeyMax: Int64 = 10
 
-    init(database: Int, options: ScanOptions, listable: ListableKeys?) {
+    init(database: Int, options: ScanOptions, listable: ListableKeys?, on node: Node) {
+        found = BulkList(grantedBy: node)
         self.listable = listable
         self.database = database
         self.options = options
@@ -205,6 +206,7 @@ private final class ScanWalk: Walk {
     }
 
     override func finish(_ call: inout Invocation) {
+        if let failure = found.failure { return failure.text.withView { call.reply.error($0) } }
         call.reply.array(2)
         if let process, nextCursor != 0, let cursor = ScanCursor(nextCursor) {
             call.reply.bulk("\(process)-{\(partitionTags[cursor.partition])}-\(nextCursor)")

@@ -148,6 +148,10 @@ private func sort(_ call: inout Invocation, stores: Bool) throws(CommandError) {
     }
     var elements: [SortedElement] = []
     let places = request.places(of: source?.count ?? 0)
+    if let source {
+        let count = request.keepsOrder && source.type != .set ? places.count : source.count
+        try call.requireMemory(toList: count, bytes: source.footprintBytes(ofElements: count))
+    }
     if let source, request.keepsOrder, source.type != .set {
         let count = source.count
         let shown = request.isDescending ? count - places.upperBound..<count - places.lowerBound : places
@@ -242,6 +246,7 @@ private func store(
         if values.hasOverflowed { throw RequestMemory(call.node).refusal }
     }
     try call.requireShortName(at: destination, writes: values.count)
+    try call.requireMemory(toWrite: elements.count + values.count, bytes: values.view.count)
     let key = call.key(destination)
     if key.delete(), values.count == 0 { key.notify(.generic, "del") }
     if values.count > 0 {

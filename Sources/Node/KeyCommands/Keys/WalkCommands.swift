@@ -79,7 +79,7 @@ extension Walk {
 @Sendable
 private func keys(_ call: inout Invocation) throws(CommandError) {
     let pattern = try call.arguments.pattern(1).array
-    let walk = KeysWalk(database: call.session.database, pattern: pattern, listable: call.listableKeys)
+    let walk = KeysWalk(database: call.session.database, pattern: pattern, listable: call.listableKeys, on: call.node)
     call.effect = .walk(walk.limited(to: call.listedPartitions))
     guard walk.coversStrongKeys else { return }
     for reply in call.session.strong.gathered ?? [] { reply.withView(walk.found.append(array:)) }
@@ -90,9 +90,10 @@ private final class KeysWalk: Walk {
     private let pattern: [UInt8]
     private let listable: ListableKeys?
     private var position: UInt64 = 0
-    let found = BulkList()
+    let found: BulkList
 
-    init(database: Int, pattern: [UInt8], listable: ListableKeys?) {
+    init(database: Int, pattern: [UInt8], listable: ListableKeys?, on node: Node) {
+        found = BulkList(grantedBy: node)
         self.listable = listable
         self.database = database
         self.pattern = pattern
@@ -113,7 +114,10 @@ private final class KeysWalk: Walk {
         }
     }
 
-    override func finish(_ call: inout Invocation) { found.write(to: &call.reply) }
+    override func finish(_ call: inout Invocation) {
+        if let failure = found.failure { return failure.text.withView { call.reply.error($0) } }
+        found.write(to: &call.reply)
+    }
 }
 
 // MARK: RANDOMKEY

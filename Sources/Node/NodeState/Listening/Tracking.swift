@@ -69,9 +69,17 @@ public final class TrackingTable: Sendable {
     /// Odd while any client tracks. It only rises, so the owner of a strong keyspace knows which request is newer.
     public var generation: UInt64 { switches.load(ordering: .relaxed) }
 
-    var isOverLimit: Bool {
+    func isOverLimit(_ node: Node) -> Bool {
         let limit = keysMax.load(ordering: .relaxed)
         return limit > 0 && keyCount.load(ordering: .relaxed) > limit
+            || node.memory.trackedBytes.load(ordering: .relaxed) > node.memory.trackedBytesMax
+    }
+
+    /// A key has its name, a set, and its places in a list and a dictionary.
+    fileprivate func count(keys: Int = 0, nameBytes: Int = 0, items: Int = 0, _ node: Node) {
+        if keys != 0 { keyCount.add(keys, ordering: .relaxed) }
+        if items != 0 { itemCount.add(items, ordering: .relaxed) }
+        node.memory.trackedBytes.add(keys * 256 + nameBytes + items * 96, ordering: .relaxed)
     }
 
     func stillTracking(_ trackers: Set<Tracker>) -> Set<Tracker> {
@@ -132,7 +140,7 @@ extension TrackingTable {
         for loop in node.clientEvents.loops { node.clientEvents.post(.invalidateAll, to: loop) }
     }
 
-    public func trimStrongKeys(_ node: Node) { if isOverLimit { strongReaders.withLock { $0.trim(node) } } }
+    public func trimStrongKeys(_ node: Node) { if isOverLimit(node) { strongReaders.withLock { $0.trim(node) } } }
 }
 
 extension PartitionListeners {
@@ -183,8 +191,8 @@ struct KeyReaders {
         }
         readers.insert(tracker)
         rows[row].readers = readers
-        node.listeners.tracking.itemCount.add(readers.count - before, ordering: .relaxed)
-        if before == 0 { node.listeners.tracking.keyCount.add(1, ordering: .relaxed) }
+        if readers.count != before { node.listeners.tracking.count(items: readers.count - before, node) }
+        if before == 0 { node.listeners.tracking.count(keys: 1, nameBytes: name.count, node) }
         trim(node, sparing: name)
     }
 
@@ -198,28 +206,29 @@ struct KeyReaders {
                 continue
             }
             node.clientEvents.post(.invalidate(reader.address, key: key, prefix: nil), to: reader.address.loop)
-            node.listeners.tracking.itemCount.subtract(1, ordering: .relaxed)
+            node.listeners.tracking.count(items: -1, node)
         }
         guard rows[row].readers.isEmpty else { return }
         rows.swapAt(row, rows.count - 1)
         rowByKey[rows[row].key] = row
         rowByKey[key] = nil
         rows.removeLast()
-        node.listeners.tracking.keyCount.subtract(1, ordering: .relaxed)
+        node.listeners.tracking.count(keys: -1, nameBytes: -key.count, node)
     }
 
-    /// Invalidates keys while the table exceeds `tracking-table-max-keys`.
+    /// Invalidates keys while the table exceeds `tracking-table-max-keys`, or its share of the memory.
     mutating func trim(_ node: Node, sparing spared: [UInt8]? = nil) {
         for _ in 0..<64 {
-            guard node.listeners.tracking.isOverLimit, rows.contains(where: { $0.key != spared }) else { return }
+            guard node.listeners.tracking.isOverLimit(node), rows.contains(where: { $0.key != spared }) else { return }
             repeat { trimmedRow = (trimmedRow + 1) % rows.count } while rows[trimmedRow].key == spared
             invalidate(rows[trimmedRow].key, writtenBy: nil, node)
         }
     }
 
     mutating func removeAll(_ node: Node) {
-        node.listeners.tracking.keyCount.subtract(rows.count, ordering: .relaxed)
-        node.listeners.tracking.itemCount.subtract(rows.reduce(0) { $0 + $1.readers.count }, ordering: .relaxed)
+        node.listeners.tracking.count(
+            keys: -rows.count, nameBytes: rows.reduce(0) { $0 - $1.key.count },
+            items: rows.reduce(0) { $0 - $1.readers.count }, node)
         self = KeyReaders()
     }
 }

@@ -1,0 +1,46 @@
+/// Memory that work takes from the node's budget before it allocates it, so that the process stays within its limit.
+///
+/// Measuring the process is too slow for work that allocates hundreds of megabytes in a moment. Such work asks first, in
+/// steps if it does not know its size, and fails with OOM if the memory is not free. A command's grant is in its
+/// `ExecutionContext`. This class is for work that lasts longer, and returns the memory when it is destroyed.
+import A2Base
+
+public final class MemoryGrant {
+    public enum Purpose: Sendable {
+        case work
+        /// The command removes data, so it may also take the memory that is set aside for that.
+        case removal
+    }
+
+    /// Each thread may take this much without asking.
+    public static let ungrantedBytesMax = 4 << 20
+
+    private let node: Node
+    private var heldBytes = 0
+
+    public init(on node: Node) { self.node = node }
+
+    deinit { end() }
+
+    public func grow(to bytes: Int) throws(CommandError) {
+        guard node.memory.grant(bytes, held: &heldBytes, for: .work) else {
+            throw .lacksMemory(neededBytes: bytes, freeBytes: heldBytes + node.memory.grantableBytes(for: .work))
+        }
+    }
+
+    public func end() { node.memory.endGrant(held: &heldBytes) }
+}
+
+extension CommandError {
+    private static var lackOfMemory: String { "OOM the command needs about " }
+
+    public static func lacksMemory(neededBytes: Int, freeBytes: Int) -> CommandError {
+        .built(
+            "\(lackOfMemory)\(String(humanBytes: neededBytes)) of working memory, and memory-limit leaves "
+                + "\(String(humanBytes: max(freeBytes, 0))): work on fewer elements at a time, or raise that limit")
+    }
+
+    public var isLackOfMemory: Bool {
+        if case .built(let text) = self { text.hasPrefix(Self.lackOfMemory) } else { false }
+    }
+}
