@@ -204,6 +204,7 @@ public final class Node: Sendable {
     public func sample(nowMilliseconds: Int64) {
         statistics.sample(usedBytes: memory.usedAndPeakBytes().used, cluster, process, nowMilliseconds: nowMilliseconds)
         indexes.dropIdleCursors(nowMilliseconds: nowMilliseconds, memory)
+        resumeAbandonedIndex()
     }
 
     /// The address that clients are given for this node. `host` is used where no option names one.

@@ -147,7 +147,6 @@ public func walkIndex(_ call: inout Invocation) throws(CommandError) {
 final class IndexWalk: Walk {
     private let task: IndexTask
     private let removesDefinition: Bool
-    private let memory: RequestMemory
     private let passCount: Int
     private let deadlineMilliseconds: Int64
     /// Nil unless a conversion has left CRDT keys that no client may see.
@@ -163,7 +162,6 @@ final class IndexWalk: Walk {
     init(_ task: IndexTask, removesDefinition: Bool) {
         self.task = task
         self.removesDefinition = removesDefinition
-        memory = RequestMemory(task.setting.node)
         passCount = task.passCount
         deadlineMilliseconds = task.deadlineMilliseconds
     }
@@ -204,13 +202,15 @@ final class IndexWalk: Walk {
     private func step(_ visit: PartitionVisit) throws(CommandError) {
         guard visit.hasData else { throw .indexHasChanged }
         guard visit.nowMilliseconds <= deadlineMilliseconds else { throw .fixed("Timeout limit was reached") }
+        if task.index.memory.isAbandoned { throw lackOfMemory }
         let index = visit.index(for: task.index)
         // The keys that other clients have written since are extra work, or these could keep the query from ending.
         let keysMin = unfinished.take().map { $0.index === index ? index.writeCount - $0.writeCount : 0 } ?? 0
         visit.markDraftedKeysDirty()
         // Every slice inside a draft would find the draft's keys dirty again.
         var stepsLeft = visit.isInDraft ? .max : visit.bucketsMax
-        guard index.refresh(visit, keysMin: keysMin, stepsLeft: &stepsLeft, memory: memory) else {
+        guard index.refresh(visit, keysMin: keysMin, stepsLeft: &stepsLeft, on: task.setting.node) else {
+            if index.lacksMemory { throw lackOfMemory }
             unfinished = (index, index.writeCount)
             wantedValues = index.readAhead?.fetch.request
             return
@@ -219,6 +219,13 @@ final class IndexWalk: Walk {
         position = try task.visit(slice, visit, pass: pass)
         wantedValues = task.wantedValues.take()
         task.hasWaited = wantedValues != nil
+    }
+
+    private var lackOfMemory: CommandError {
+        let node = task.setting.node
+        return .built(
+            task.index.shortageText(on: node).map { "OOM node \(node.id) has no memory for this index: \($0)" }
+                ?? "OOM node \(node.id) has to free memory before it can bring this index up to date; try again")
     }
 
     private func conclude(_ visit: PartitionVisit) throws(CommandError) {

@@ -8,7 +8,13 @@ import A2NodeState
 import A2Search
 
 final class PartitionIndex: DerivedIndex {
-    let definition: SearchIndex
+    /// An equal definition that is made later takes over the parts, and so the count of their memory.
+    fileprivate(set) var definition: SearchIndex {
+        didSet {
+            oldValue.memory.replace(reported, with: IndexMemory.Progress())
+            definition.memory.replace(IndexMemory.Progress(), with: reported)
+        }
+    }
     /// Ascending by their positions. There is one, unless many documents share the partition.
     private var parts: [IndexPart]
     /// Where the first reading of all keys continues; nil after it.
@@ -22,6 +28,11 @@ final class PartitionIndex: DerivedIndex {
     fileprivate var queriedMilliseconds = Int64.min
     /// `DerivedIndex.writeCount` at the last call of `keepUpWithWrites`.
     private var keptUpCount = 0
+    /// This partition's figures, and those that `definition.memory` has.
+    private var progress = IndexMemory.Progress()
+    private var reported = IndexMemory.Progress()
+    /// The last refresh has stopped before a document, because the node had no memory for it.
+    private(set) var lacksMemory = false
 
     fileprivate static let recentMilliseconds: Int64 = 2000
     /// In the time that a walk needs for one bucket.
@@ -29,14 +40,20 @@ final class PartitionIndex: DerivedIndex {
     private static let bytesPerStep = 32
     /// How many bytes of a part are copied in the time in which one byte is indexed.
     private static let copySpeedUp = 16
+    /// The node's memory is counted again after this much has been indexed.
+    private static let uncountedBytesMax = 64 << 10
     /// Upkeep may have this much in memory for each partition.
     private static let readAheadBytesMax = 64 << 10
 
-    init(_ definition: SearchIndex, seed: UInt64) {
+    init(_ definition: SearchIndex, keyCount: Int, seed: UInt64) {
         self.definition = definition
         parts = [IndexPart(definition.schema, positions: IndexPart.allPositions, seed: seed)]
         super.init(fingerprint: definition.fingerprint, prefixes: definition.prefixes)
+        progress.keyCount = keyCount
+        reportProgress()
     }
+
+    deinit { definition.memory.replace(reported, with: IndexMemory.Progress()) }
 
     /// An empty part has its object, and the headers of its arrays.
     override var footprintBytes: Int { parts.reduce(super.footprintBytes) { $0 + $1.footprintBytes + 512 } }
@@ -55,28 +72,53 @@ final class PartitionIndex: DerivedIndex {
 
     /// Reads `keysMin` dirty keys, and continues while steps are left. Returns whether the parts are up to date.
     @inline(__always)
-    func refresh(_ visit: PartitionVisit, keysMin: Int = 0, stepsLeft: inout Int, memory: RequestMemory) -> Bool {
+    func refresh(_ visit: PartitionVisit, keysMin: Int = 0, stepsLeft: inout Int, on node: Node) -> Bool {
         if earliestDeadlineMilliseconds <= visit.nowMilliseconds {
             for part in parts { part.removeDue(atMilliseconds: visit.nowMilliseconds) { markDirty($0) } }
             earliestDeadlineMilliseconds = parts.reduce(.max) { min($0, $1.earliestDeadlineMilliseconds) }
         }
         if isCurrent { return true }
-        readDirtyKeys(visit, keysMin: keysMin, stepsLeft: &stepsLeft, memory: memory)
-        visit.indexes.recountBytes(of: self)
+        readDirtyKeys(visit, keysMin: keysMin, stepsLeft: &stepsLeft, on: node)
+        recountBytes(in: visit)
         return isCurrent
     }
 
-    /// Reads as many dirty keys as have been written since the last call, up to the work of one slice.
-    fileprivate func keepUpWithWrites(_ visit: PartitionVisit, memory: RequestMemory) {
-        let count = writeCount - exchange(&keptUpCount, with: writeCount)
-        var stepsLeft = min(count * Self.stepsPerDocument, visit.bucketsMax)
-        if count > 0 { _ = refresh(visit, keysMin: 1, stepsLeft: &stepsLeft, memory: memory) }
+    private func recountBytes(in visit: PartitionVisit) {
+        visit.indexes.recountBytes(of: self)
+        progress.bytes = footprintBytes
+        reportProgress()
     }
 
-    private func readDirtyKeys(_ visit: PartitionVisit, keysMin: Int, stepsLeft: inout Int, memory: RequestMemory) {
+    private func reportProgress() {
+        progress.seenKeyCount = scanPosition == nil ? progress.keyCount : min(progress.seenKeyCount, progress.keyCount)
+        if progress != reported { definition.memory.replace(exchange(&reported, with: progress), with: progress) }
+    }
+
+    /// A key that is no document any more is always read, because that frees memory. A node that evicts or spills makes
+    /// room for the others soon.
+    private func stops(before key: [UInt8], in visit: PartitionVisit, on node: Node) -> Bool {
+        guard node.memory.roomForIndexesBytes < 0,
+            key.withView({ visit.key($0, database: Self.database).type }) == definition.documentType
+        else { return false }
+        key.withView { _ = markDirty($0) }
+        recountBytes(in: visit)
+        if !node.memory.makesRoomForPeers { node.abandon(definition) }
+        return true
+    }
+
+    /// Reads as many dirty keys as have been written since the last call, up to the work of one slice.
+    fileprivate func keepUpWithWrites(_ visit: PartitionVisit, on node: Node) {
+        let count = writeCount - exchange(&keptUpCount, with: writeCount)
+        var stepsLeft = min(count * Self.stepsPerDocument, visit.bucketsMax)
+        if count > 0 { _ = refresh(visit, keysMin: 1, stepsLeft: &stepsLeft, on: node) }
+    }
+
+    private func readDirtyKeys(_ visit: PartitionVisit, keysMin: Int, stepsLeft: inout Int, on node: Node) {
         let store = visit.storeForReadingAhead
         if store != nil, readAhead?.fetch.isComplete == false { return }
-        let reading = Reading(definition, memory: memory)
+        lacksMemory = false
+        var uncountedBytes = 0
+        let reading = Reading(definition, memory: RequestMemory(node))
         for key in readAhead?.keys ?? [] { _ = update(key, in: visit, reading) }
         readAhead = nil
         var request = ColdRequest(bytesMax: Self.readAheadBytesMax)
@@ -84,12 +126,20 @@ final class PartitionIndex: DerivedIndex {
         var keysLeft = keysMin
         while stepsLeft > 0, !request.isFull {
             if let key = takeDirtyKey() {
+                lacksMemory = stops(before: key, in: visit, on: node)
+                if lacksMemory { break }
                 if store != nil { key.withView { visit.addDocument($0, of: definition, to: &request) } }
                 if request.ids.count > coldKeys.count {
                     coldKeys.append(key)
                     continue
                 }
                 let bytes = update(key, in: visit, reading)
+                uncountedBytes += bytes + 256
+                if uncountedBytes > Self.uncountedBytesMax {
+                    uncountedBytes = 0
+                    recountBytes(in: visit)
+                    node.memory.report(visit.partition)
+                }
                 if keysLeft > 0 {
                     keysLeft -= 1
                 } else {
@@ -97,6 +147,7 @@ final class PartitionIndex: DerivedIndex {
                 }
             } else if let position = scanPosition, !deferred.isDue {
                 scanPosition = visit.visitKeys(Self.database, from: position) {
+                    progress.seenKeyCount += 1
                     guard covers($0.name), !visit.defers($0.name, database: Self.database, to: &deferred) else {
                         return
                     }
@@ -234,16 +285,20 @@ extension PartitionVisit {
             (index as? PartitionIndex).map { $0.definition === definition || $0.definition.bytes == definition.bytes }
                 ?? false
         }
-        if let known = known as? PartitionIndex { return known }
-        let index = PartitionIndex(definition, seed: UInt64(randomNumber(below: .max)))
+        if let known = known as? PartitionIndex {
+            if known.definition !== definition { known.definition = definition }
+            return known
+        }
+        let index = PartitionIndex(
+            definition, keyCount: keyCount(database: DerivedIndex.database), seed: UInt64(randomNumber(below: .max)))
         indexes.add(index)
         return index
     }
 
     /// A writer's share of indexing. The caller has to end the frame, which has only read.
     public func indexWrittenKeys(on node: Node) {
-        for case let index as PartitionIndex in indexes.all where hasData {
-            index.keepUpWithWrites(self, memory: RequestMemory(node))
+        for case let index as PartitionIndex in indexes.all where hasData && !index.definition.memory.isAbandoned {
+            index.keepUpWithWrites(self, on: node)
         }
     }
 
@@ -256,14 +311,13 @@ extension PartitionVisit {
             return false
         }
         let listed = generation == 0 ? [] : node.indexes.contents.indexes
-        let wanted = listed.compactMap { ($0 as? SearchIndex).map(findOrAdd) }
+        let wanted = listed.filter { !$0.memory.isAbandoned }.compactMap { ($0 as? SearchIndex).map(findOrAdd) }
         var dueMilliseconds = dropIndexes(otherThan: wanted)
         var stepsLeft = bucketsMax
-        let memory = RequestMemory(node)
         for index in wanted {
-            guard index.refresh(self, stepsLeft: &stepsLeft, memory: memory) else {
-                // The next round of upkeep continues after a read from the tier.
-                return index.readAhead == nil
+            guard index.refresh(self, stepsLeft: &stepsLeft, on: node) else {
+                // The next round of upkeep continues after a read from the tier, or an eviction.
+                return index.readAhead == nil && !index.lacksMemory
             }
             dueMilliseconds = min(dueMilliseconds, index.earliestDeadlineMilliseconds)
         }
@@ -277,6 +331,7 @@ extension PartitionVisit {
         let listed = Set(wanted.map(ObjectIdentifier.init))
         let recent = indexes.all.compactMap { $0 as? PartitionIndex }.filter { index in
             !listed.contains(ObjectIdentifier(index)) && index.wasQueriedRecently(self)
+                && !index.definition.memory.isAbandoned
         }
         if wanted.count + recent.count < indexes.all.count {
             indexes.removeAll()

@@ -12,6 +12,7 @@ open class StoredIndex: @unchecked Sendable {
     /// The whole definition. Nodes rebuild an index only when these change.
     public let bytes: [UInt8]
     public let prefixes: [[UInt8]]
+    public let memory = IndexMemory()
 
     public init(name: [UInt8], bytes: [UInt8], prefixes: [[UInt8]]) {
         self.name = name
@@ -71,19 +72,29 @@ public final class IndexDirectory: Sendable {
 
     private let current = Guarded(Contents())
     private let changes = Atomic<UInt64>(0)
+    private let retryMilliseconds = Atomic<Int64>(.min)
     private let cursors = Guarded<[Int64: StoredCursor]>([:])
 
     public static var key: ByteView { ByteView("{a2}indexes") }
     public static let cursorCountMax = 1024
 
-    /// Rises after each change of the definitions. It is 0 on a node that has never had one.
+    /// Rises after each change of the definitions, or of which of them fit. It is 0 on a node that has never had one.
     public var generation: UInt64 { changes.load(ordering: .acquiring) }
     public var contents: Contents { current.withLock { $0 } }
 
     /// The caller holds the partition of the stored definitions.
     public func adopt(_ new: Contents) {
         let former = current.withLock { exchange(&$0, with: new) }
-        if !former.indexes.elementsEqual(new.indexes, by: ===) { changes.add(1, ordering: .releasing) }
+        if !former.indexes.elementsEqual(new.indexes, by: ===) { noteChange() }
+    }
+
+    func noteChange() { changes.add(1, ordering: .releasing) }
+
+    /// True at most every two seconds, in which upkeep begins the build of the last index that was resumed.
+    func isRetryDue(steadyMilliseconds now: Int64) -> Bool {
+        guard now >= retryMilliseconds.load(ordering: .relaxed) else { return false }
+        retryMilliseconds.store(now + 2000, ordering: .relaxed)
+        return true
     }
 
     /// The name of a field without its kind.
