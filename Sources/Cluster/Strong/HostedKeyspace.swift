@@ -153,6 +153,7 @@ final class HostedKeyspace {
     func step(_ now: Moment) {
         let steady = now.monotonicMilliseconds
         let isTick = steady >= nextTickMilliseconds
+        if isTick { state.exports.dropIdle(steadyMilliseconds: steady) }
         defer { if isTick { scheduleTick(after: steady) } }
         if let owner {
             owner.readClock(now, peerClocks)

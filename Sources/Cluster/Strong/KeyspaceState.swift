@@ -32,6 +32,7 @@ public final class KeyspaceState {
     var rows = RequestRows()
     /// Numbers the watches on this copy, which may be served twice under one ballot.
     var watchCount = 0
+    var exports: KeyspaceExports
     private let node: Node?
     /// Set while a snapshot is being loaded.
     private var loader: StateLoader?
@@ -51,6 +52,7 @@ public final class KeyspaceState {
     public init(_ definition: KeyspaceDefinition, on node: Node? = nil) {
         self.definition = definition
         self.node = node
+        exports = KeyspaceExports(of: partition)
         if definition.adoption != nil { conversion.phase = .copying }
         partition.initialize(
             to: Partition(
@@ -136,6 +138,7 @@ public final class KeyspaceState {
         case .apply(let entries, _):
             for entry in entries {
                 try entry.withView { (entry) throws(ReplayFailure) in try apply(entry, context) }
+                exports.note(entry: entry)
                 spillIfPressed(context)
             }
         default: return
@@ -191,7 +194,9 @@ public final class KeyspaceState {
         writeHead(to: &bytes)
         bytes.appendCounted(frames)
         bytes.append(rows)
-        return bytes.array
+        let payload = bytes.array
+        exports.note(entry: payload)
+        return payload
     }
 
     private func apply(_ payload: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {

@@ -279,6 +279,7 @@ public final class RequestExecutor {
             executor.finishWalk(walk, command, arguments, reply: reply, session: session)
         case .block(let waiter): return waiter
         case .host(.migrate(let request)): reply.pointee.bulk(bytes: request.encodedRound)
+        case .host(.exportKeyspace(let id, let piece)): export(piece: piece, of: id)
         case .none, .exec, .watch, .unwatch, .rollBack: break
         case .host, .hostList, .handOver, .awaitTokens, .close:
             // These need an event loop. A part of a reply would be taken for the reply of the next command.
@@ -288,6 +289,16 @@ public final class RequestExecutor {
         // A2.SCAN names no key, so the executor has not closed the collections that it has read.
         if !command.pointee.hasKeys { executor.partitions[0].pointee.closeEmptyDraft() }
         return nil
+    }
+
+    private func export(piece: Int64, of id: Int64) {
+        guard let state else { return executor.refuse(.noQuorum, client.reply) }
+        let reply = client.reply
+        let time = state.timeMilliseconds
+        do { try state.exports.write(piece: piece, of: id, timeMilliseconds: time, on: node, to: &reply.pointee) } catch
+        {
+            executor.refuse(error, reply)
+        }
     }
 
     private func endWatch(_ run: inout ItemRun, _ watch: inout WatchToken?) {

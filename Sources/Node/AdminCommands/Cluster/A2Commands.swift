@@ -13,9 +13,9 @@ private let flags: CommandFlags = [.admin, .loading, .walks]
 let a2Commands: [Command] = [
     Command(
         name: "A2.EXPORT", arity: -2, impact: .reads, flags: flags.union(.readsAllKeys), reach: .export,
-        arguments: "<partition | KEYSPACE name>",
+        arguments: "<partition | KEYSPACE name [id piece]>",
         summary:
-            "Exports one partition or one strong keyspace, including its replication metadata, in the snapshot format.",
+            "Exports one partition or one strong keyspace, including its replication metadata, in the snapshot format. With a number that names the export, a keyspace comes in pieces, counted from 0.",
         since: "0.9.0",
         group: "a2",
         complexity: "O(N) for N keys and elements in the partition.",
@@ -57,15 +57,21 @@ extension ReplyWriter {
 @Sendable
 private func export(_ call: inout Invocation) throws(CommandError) {
     if call.arguments.count > 2 {
-        guard call.arguments.count == 3, call.arguments.isWord(1, "keyspace") else { throw .syntax }
+        guard [3, 5].contains(call.arguments.count), call.arguments.isWord(1, "keyspace") else { throw .syntax }
         guard call.partitions.isSingle else { throw .noSuchKeyspace }
-        call.effect = .walk(ExportWalk(partition: 0))
+        if call.arguments.count == 5 {
+            call.effect = .host(
+                .exportKeyspace(id: try call.arguments.integer(3), piece: try call.arguments.integer(4)))
+        } else {
+            // The reply of a keyspace is copied several times on its way to the client.
+            call.effect = .walk(ExportWalk(partition: 0, copyCount: 5, on: call.node))
+        }
         return
     }
     let partition = try call.arguments.number(
         1, below: Slots.partitionCount, "ERR partition must be between 0 and 255")
     guard let partition else { throw .notInteger }
-    call.effect = .walk(ExportWalk(partition: partition))
+    call.effect = .walk(ExportWalk(partition: partition, copyCount: 1, on: call.node))
 }
 
 /// Exports a partition in slices bounded in buckets and bytes. The output blocks are sent as they are, because
@@ -75,13 +81,17 @@ private final class ExportWalk: Walk {
     private var hasHead = false
     private var blocks: [CountedBlock] = []
     private var byteCount = 0
-    private var isHeld = true
+    private let copyCount: Int
+    private let grant: MemoryGrant
+    private var failure: CommandError?
 
     private static let sliceBuckets = 16
     /// Copying this much takes well under a millisecond.
     private static let visitBytes = 256 * 1024
 
-    init(partition: Int) {
+    init(partition: Int, copyCount: Int, on node: Node) {
+        self.copyCount = copyCount
+        grant = MemoryGrant(on: node)
         super.init()
         self.partition = partition
     }
@@ -91,8 +101,13 @@ private final class ExportWalk: Walk {
     }
 
     override func visit(_ visit: inout PartitionVisit) {
-        isHeld = visit.hasData
-        guard isHeld else {
+        do throws(CommandError) {
+            guard visit.hasData else {
+                throw .fixed("ERR this node has no copy of the partition: A2.PLACEMENT names its holders")
+            }
+            try grant.grow(to: copyCount * (byteCount + Self.visitBytes))
+        } catch {
+            failure = error
             partition = nil
             return
         }
@@ -114,10 +129,7 @@ private final class ExportWalk: Walk {
     }
 
     override func finish(_ call: inout Invocation) {
-        guard isHeld else {
-            return call.reply.error(
-                "ERR this node has no copy of the partition: A2.PLACEMENT names its holders" as StaticString)
-        }
+        if let failure { return failure.text.withView { call.reply.error($0) } }
         call.reply.bulkHeader(byteCount)
         for block in blocks {
             call.reply.splice(block.bytes, count: block.count, token: UInt(bitPattern: block.address))

@@ -39,6 +39,8 @@ public enum HostRequest {
     case cancelSave
     /// The command has not finished: it runs again once the target has answered.
     indirect case migrate(KeyMigrationRequest)
+    /// A2.EXPORT KEYSPACE with a piece. Only the runner of that keyspace gets it.
+    case exportKeyspace(id: Int64, piece: Int64)
     case shutdown(ShutdownMode)
     /// CONFIG REWRITE.
     case rewriteConfiguration

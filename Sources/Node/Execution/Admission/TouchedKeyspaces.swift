@@ -74,7 +74,7 @@ struct TouchedKeyspaces {
         case .digest where arguments.count == 1: span(map.keyspaces)
         case .digest where arguments.count == 3 && arguments.isWord(1, "keyspace"), .drop where arguments.count == 3:
             span(map.keyspace(named: arguments[2].string).map { [$0] } ?? [])
-        case .export where arguments.count == 3 && arguments.isWord(1, "keyspace"):
+        case .export where arguments.count >= 3 && arguments.isWord(1, "keyspace"):
             note(map.keyspace(named: arguments[2].string))
         case .debug where arguments.count == 3 && arguments.isWord(1, "object"):
             note(map.keyspace(of: arguments[2], database: database))

@@ -64,6 +64,7 @@ extension EventLoop {
         case .migrate(let request):
             scheduler.suspend(connection, for: .keyMigration)
             shared.keyMigrator.start(request, for: connection.session.pointee, on: node, shared.mailboxes[index])
+        case .exportKeyspace: executor.refuse(.noSuchKeyspace, reply)
         case .rewriteConfiguration: shared.requestRewrite(reserveReply(connection))
         }
     }

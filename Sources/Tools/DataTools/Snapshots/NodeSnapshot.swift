@@ -86,7 +86,8 @@ final class NodeSnapshot: SnapshotSource {
         if let exportedStrong { return exportedStrong }
         var strong = (keyspaces: try keyspaces(), keys: StrongKeys())
         for keyspace in strong.keyspaces {
-            try strong.keys.add(keyspace: try connection.export("KEYSPACE", keyspace.definition.name))
+            try strong.keys.add(
+                keyspace: try KeyspaceDownload(definition: keyspace.definition, connection: connection).state())
         }
         exportedStrong = strong
         return strong

@@ -80,7 +80,7 @@ extension Connection {
         return bytes
     }
 
-    private func toolReply(_ words: [String]) throws(ToolFailure) -> ReplyValue {
+    func toolReply(_ words: [String]) throws(ToolFailure) -> ReplyValue {
         do { return try ask(words.map { Array($0.utf8) }, timeoutMilliseconds: 600_000) } catch let failure
             as ToolFailure
         {
