@@ -1,6 +1,6 @@
-"""Checks that full nodes never pass memory-limit: memory_limit.py BINARY evicting|refusing.
+"""Checks that full nodes never pass memory-limit: memory_limit.py BINARY evicting|refusing|uploads|subscribers|restart.
 
-Three nodes take unpaced writes of all types with drifting sizes, and have slow readers, scripts, an index and a strong
+In the first two, three nodes take unpaced writes of all types with drifting sizes, and have slow readers, scripts, an index and a strong
 keyspace. They go through a snapshot, a backup, kill -9, a network partition, a member's absence and a join. A few keys of
 every size stay hot, so that eviction alone empties no span. A2_SECONDS sets the length of the run."""
 import collections, itertools, pathlib, random, re, threading
@@ -141,6 +141,64 @@ def evicting():
 
 def refusing():
     check("noeviction")
+
+
+def small_node(flags="--ephemeral"):
+    return Node(f"--memory-limit 256mb --threads 1 {flags}", is_plain=True)
+
+
+def uploads():
+    """300 clients send 600 KB each at once. All get their reply, although one of them stalls in its request."""
+    node = small_node()
+    # This leaves the clients their minimum of 32 MB.
+    for number in range(110):
+        assert node.call("SETRANGE", f"data:{number}", 10**6, "x") == 10**6 + 1
+    before, replies, barrier = megabytes(node, "VmHWM"), [], threading.Barrier(300)
+    request = b"*2\r\n$6\r\nEXISTS\r\n$600000\r\n" + b"k" * 600_000 + b"\r\n"
+    stalled = socket.create_connection(("127.0.0.1", node.port))
+    stalled.sendall(request[:-10])
+
+    def upload():
+        with socket.create_connection(("127.0.0.1", node.port), 100) as wire:
+            barrier.wait()
+            wire.sendall(request)
+            replies.append(wire.recv(100))
+
+    threads = [threading.Thread(target=upload) for _ in range(300)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    assert replies == [b":0\r\n"] * 300, collections.Counter(replies)
+    assert megabytes(node, "VmHWM") - before < 64, (before, megabytes(node, "VmHWM"))
+
+
+def subscribers():
+    """A burst of 80 MB to 800 subscribers arrives whole, and is never in memory at once."""
+    node = small_node()
+    wires = [socket.create_connection(("127.0.0.1", node.port), 100) for _ in range(800)]
+    for wire in wires:
+        wire.sendall(b"SUBSCRIBE news\r\n")
+        assert wire.recv(100).endswith(b":1\r\n")
+    before, messages = megabytes(node, "VmHWM"), [b"%01000d" % number for number in range(100)]
+    node.call.wire.send_packed_command(node.call.wire.pack_commands([("PUBLISH", "news", message) for message in messages]))
+    expected = b"".join(b"*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1000\r\n%s\r\n" % message for message in messages)
+    for wire in wires:
+        assert wire.makefile("rb").read(len(expected)) == expected
+    assert megabytes(node, "VmHWM") - before < 48, (before, megabytes(node, "VmHWM"))
+
+
+def restart():
+    """The snapshot has one large partition. The log deletes its keys, and fills the other partitions."""
+    node = small_node("--snapshot-after-bytes 10gb")
+    for command in "SETRANGE {{z}}{} 3999 x", "SAVE", "DEL {{z}}{}", "SETRANGE {} 3999 x":
+        for first in range(0, 30_000, 500) if command != "SAVE" else [0]:
+            lines = [command.format(number).split() for number in range(first, first + (500 if command != "SAVE" else 1))]
+            node.call.wire.send_packed_command(node.call.wire.pack_commands(lines))
+            assert not any(isinstance(node.call.read(), str) for _ in lines), command
+    node.stop()
+    node.start(120)
+    assert node.call("DBSIZE") == 30_000 and megabytes(node, "VmHWM") <= 256, megabytes(node, "VmHWM")
 
 
 run(globals())

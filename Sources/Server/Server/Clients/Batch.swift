@@ -65,10 +65,8 @@ struct Batch: ~Copyable {
             case .full: continue
             case .incomplete:
                 loop.sockets.checkUnfinished(connection)
-                if connection.pointee.query.isEmpty,
-                    connection.pointee.query.capacity > 4 * ClientConnection.queryBytesKept
-                {
-                    connection.pointee.query.shrink(to: ClientConnection.queryBytesKept)
+                if connection.pointee.query.capacity > loop.sockets.keptBytesMax {
+                    connection.pointee.query.shrink(to: min(ClientConnection.queryBytesKept, loop.sockets.keptBytesMax))
                 }
                 return
             case .failure(let failure):
@@ -283,7 +281,9 @@ struct Batch: ~Copyable {
         let isMeasured =
             connection.pointee.query.count + connection.pointee.blocks.bytes > unmeasuredBytesMax
             || connection.pointee.reservedPlace != nil
-        let isWatched = isMeasured || loop.isWatched || loop.spread.isActive || connection.pointee.refusal != nil
+        let isWatched =
+            isMeasured || loop.isWatched || loop.spread.isActive || connection.pointee.refusal != nil
+            || !connection.pointee.blocks.isEmpty
         let database = session.pointee.database
         if count > 1 {
             if prefetchBuckets(count, database, loop.node.partitions) { prefetchElements(count, connection, loop) }

@@ -88,6 +88,8 @@ struct ClientConnection: ~Copyable {
 
     /// The socket may have more than was read.
     var mayHaveInput = false
+    /// It waits in the loop's `UploadQueue`, and is not read meanwhile.
+    var awaitsMemory = false
     /// In one of the loop's lists for this turn.
     var isReady = false
     /// The client has sent some command that depends on the keys.
@@ -171,7 +173,7 @@ struct ClientConnection: ~Copyable {
 
     private func sendPieces() -> Int {
         let output = output
-        return withUnsafeTemporaryAllocation(of: OutputPiece.self, capacity: 4) { pieces in
+        return withUnsafeTemporaryAllocation(of: OutputPiece.self, capacity: 64) { pieces in
             let count = output.pointee.gather(into: pieces)
             guard let start = pieces.baseAddress else { return 0 }
             if tls != nil, let bytes = start.pointee.start {
@@ -195,6 +197,10 @@ struct ClientConnection: ~Copyable {
         quorum?.mark = nil
         closesAfterReply = true
     }
+
+    /// Whether it holds more input than an ordinary request has.
+    @inline(__always)
+    var isUploading: Bool { query.count > Self.queryBytesKept || !blocks.isEmpty && refusal == nil }
 
     @inline(__always)
     var unsentBytes: Int { output.pointee.outputBytes }
@@ -238,10 +244,11 @@ struct ClientConnection: ~Copyable {
         return bytes > Self.uncountedBytes ? bytes : 0
     }
 
-    /// Updates what the node counts for this client toward maxmemory.
+    /// Updates what the node counts for this client toward maxmemory. `expectedBytes` are about to be allocated.
     @inline(__always)
-    mutating func countMemory(on node: Node) {
-        let counted = isInLoginPool ? 0 : largeBufferBytes
+    mutating func countMemory(on node: Node, expectedBytes: Int = 0) {
+        let bytes = memoryBytes + expectedBytes
+        let counted = bytes > node.memory.uncountedClientBytes.load(ordering: .relaxed) && !isInLoginPool ? bytes : 0
         if counted == countedBytes { return }
         node.memory.clientBytes.add(counted - countedBytes, ordering: .relaxed)
         countedBytes = counted

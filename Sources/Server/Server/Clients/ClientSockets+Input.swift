@@ -18,6 +18,7 @@ extension ClientSockets {
         guard event.token < DirectLinkTable.firstToken, event.isReadable, !event.isClosed, !transfers.isFull,
             let slot = connections.slot(of: event.token), let connection = connections[slot],
             connection.pointee.hasPlainSocket, connection.pointee.blockBytesMissing == 0,
+            !connection.pointee.isUploading,
             !connection.output.pointee.hasOutput, !leavesInput(of: connection)
         else { return false }
         let wanted = reserveQuery(connection)
@@ -49,6 +50,9 @@ extension ClientSockets {
         var isOpen = true
         connection.pointee.mayHaveInput = false
         while true {
+            if connection.pointee.isUploading, firstResult == nil, pausesUpload(of: connection, hasRead: total > 0) {
+                break
+            }
             let (got, wanted) =
                 connection.pointee.blockBytesMissing > 0
                 ? connection.pointee.receiveArgument(on: node)

@@ -71,7 +71,13 @@ extension ClientSockets {
                 connection.pointee.closesAfterReply = true
                 return false
             }
-            if RequestMemory(node, countedBytes: connection.pointee.countedBytes).admits(demand) { return true }
+            if RequestMemory(node, countedBytes: connection.pointee.countedBytes).admits(demand) {
+                // Otherwise each loop could take the same spare memory.
+                if demand.ownBytes > MemoryGrant.ungrantedBytesMax {
+                    connection.pointee.countMemory(on: node, expectedBytes: demand.ownBytes)
+                }
+                return true
+            }
             reportLargeReply(connection, bytes: demand.outputBytes)
             return false
         }
@@ -136,6 +142,7 @@ extension ClientSockets {
         warnings.noteClosed(
             largest, "the unread replies of all clients need too much memory", bytes: largest.pointee.countedBytes,
             limit: .maxmemory)
+        largest.pointee.closesAfterReply = true
         scheduler.closeLater(largest)
     }
 

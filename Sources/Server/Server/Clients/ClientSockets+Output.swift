@@ -11,7 +11,9 @@ import A2Uring
 import Synchronization
 
 extension ClientSockets {
-    private static var bufferBytesKept: Int { 64 * 1024 }
+    private static var batchedBytesMax: Int { 64 * 1024 }
+    /// A burst of messages to many subscribers is sent in parts of this size.
+    private static var pushedBytesMax: Int { workLimit(2 << 20, small: 256) }
     /// The most output sent to one connection per turn.
     private static var turnBytesMax: Int { 256 * 1024 }
 
@@ -32,7 +34,7 @@ extension ClientSockets {
             guard let connection = connections[slot], connection.pointee.hasPlainSocket,
                 !connection.pointee.isInSendBatch,
                 case let output = connection.output, output.pointee.hasOutput, output.pointee.isContiguous,
-                output.pointee.outputBytes <= Self.bufferBytesKept, !connection.reply.pointee.hasOverflowed,
+                output.pointee.outputBytes <= Self.batchedBytesMax, !connection.reply.pointee.hasOverflowed,
                 !awaitsDisk(connection)
             else { continue }
             connection.pointee.isInSendBatch = true
@@ -154,7 +156,7 @@ extension ClientSockets {
             }
         }
         connection.pointee.overSoftLimitSinceMilliseconds = 0
-        if output.pointee.buffer.capacity > Self.bufferBytesKept { output.pointee.buffer.shrink(to: 4096) }
+        if output.pointee.buffer.capacity > keptBytesMax { output.pointee.buffer.shrink(to: 4096) }
         if connection.pointee.countedBytes > 0 { connection.pointee.countMemory(on: node) }
         if connection.pointee.closesAfterReply || connection.pointee.hasEnded, isFinished(connection) {
             scheduler.closeLater(connection)
@@ -194,7 +196,22 @@ extension ClientSockets {
         push(to: connection.slot) { $0.buffer.append(bytes) }
     }
 
+    /// Sends a burst before it has ended, so that the buffers of all subscribers need not hold it at once. The output of
+    /// `running`, whose commands the loop is executing, is not ready yet.
+    func sendPushedIfDue(except running: UnsafeMutablePointer<ClientConnection>?) {
+        guard pushedBytes > Self.pushedBytesMax else { return }
+        pushedBytes = 0
+        for slot in scheduler.pushed {
+            guard let connection = connections[slot], connection != running, !connection.pointee.closesAfterReply,
+                connection.pointee.clientProtocol == nil, connection.pointee.hasSocket, !connection.pointee.isScheduled
+            else { continue }
+            if !connection.pointee.defersPushes, !awaitsDisk(connection) { send(connection) }
+            connection.pointee.countMemory(on: node)
+        }
+    }
+
     func schedulePushed() {
+        pushedBytes = 0
         scheduler.takePushed { slot in
             guard let connection = connections[slot] else { return }
             connection.pointee.hasPushes = false

@@ -24,6 +24,11 @@ final class ClientSockets {
     /// Replies are sent only once everything that they may reveal is durable. Updated once per turn.
     var syncsBeforeReply = false
     var hasClientOverSoftLimit = false
+    var uploads = UploadQueue()
+    /// An empty buffer above this size is freed. It is lower while there are too many clients for the memory.
+    private(set) var keptBytesMax = ClientConnection.uncountedBytes
+    /// The bytes of messages that subscribers have got since their sockets were last written.
+    var pushedBytes = 0
     var census = ClientCensus()
     var warnings: ClientWarnings
     /// The members of `logins` that have requests, or a step of their TLS handshake.
@@ -46,6 +51,8 @@ final class ClientSockets {
         warnings = ClientWarnings(shared.logger, shared.node.health)
         logins = LoginPool(loopCount: shared.mailboxes.count)
     }
+
+    var hasManyClientsForMemory: Bool { keptBytesMax < ClientConnection.uncountedBytes }
 
     @inline(__always)
     var steadyMilliseconds: Int64 { scheduler.nowMilliseconds }
@@ -135,6 +142,8 @@ final class ClientSockets {
         let now = steadyMilliseconds
         if limits.idleSecondsMax > 0 { closeIdle(now: now) }
         closeUnread()
+        closeStalledUploads()
+        sizeBuffers()
         timedClients.removeAll { connections[$0] == nil }
         for client in timedClients {
             guard let connection = connections[client], let driver = connection.pointee.clientProtocol else { continue }
@@ -147,6 +156,17 @@ final class ClientSockets {
         warnings.tick(nowMilliseconds: now)
         let isCrowded = shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax - limits.clientsMax / 10
         census.step(connections, counters, scheduler.waits, countsHosts: isCrowded, idleBeforeMilliseconds: now - 2000)
+    }
+
+    private func sizeBuffers() {
+        let usualBytes = ClientConnection.uncountedBytes
+        let spareBytes = max(node.memory.spareBytes, RequestMemory.bytesMin)
+        let isShort = shared.clientCount.load(ordering: .relaxed) * usualBytes > spareBytes / 2
+        guard case let bytes = isShort ? 4096 : usualBytes, exchange(&keptBytesMax, with: bytes) != bytes else {
+            return
+        }
+        // An idle client has two buffers, and some memory of its own.
+        node.memory.uncountedClientBytes.store(min(3 * bytes, usualBytes), ordering: .relaxed)
     }
 
     private func closeIdle(now: Int64) {

@@ -28,7 +28,7 @@ extension EventLoop {
         guard sockets.admits(command, arguments, connection) else { return true }
         // A listener gets the events of its own command after the reply, and before the next reply.
         let listens = flags.contains(.subscribes) || session.pointee.isSubscribed || session.pointee.tracking != nil
-        if listens { deliverClientEvents() }
+        if listens { deliverClientEvents(during: connection) }
         if flags.contains(.noAuth), command?.pointee.hasPassword(in: arguments) == true {
             sockets.warnings.notePassword(from: connection)
         }
@@ -84,7 +84,7 @@ extension EventLoop {
         if routing.remote.isBatchOpen, routing.remote.isBatchComplete || connection.pointee.clientProtocol != nil {
             routing.sendBatch(of: connection)
         }
-        if listens { deliverClientEvents() } else { applyUserEdits() }
+        if listens { deliverClientEvents(during: connection) } else { applyUserEdits() }
         return true
     }
 
@@ -160,7 +160,11 @@ extension EventLoop {
             }
         }
         let caller = Caller.client(protocolVersion: connection.reply.pointee.protocolVersion, loop)
-        return executor.route(command, arguments, connection.session, from: caller)
+        let route = executor.route(command, arguments, connection.session, from: caller)
+        guard !connection.pointee.blocks.isEmpty, case .run = route, command?.pointee.flags.contains(.write) == true,
+            let refusal = executor.refusal(ofLargeWrite: arguments.totalBytes)
+        else { return route }
+        return .reject(refusal)
     }
 
     /// Whether writes wait for the disk. On a full disk they get an error instead.

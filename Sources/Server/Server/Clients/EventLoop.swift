@@ -143,6 +143,7 @@ final class EventLoop {
             if !sockets.logins.isEmpty { sockets.closeExcessLogins() }
             if !scheduler.closing.isEmpty { finishClosing() }
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
+            if !sockets.uploads.isEmpty { sockets.continueUploads() }
             if upkeep.isBehind { upkeep.runSlice(&executor, mayEvict: mayEvict) }
             ringForListeners()
             guard scheduler.isStopping else { continue }

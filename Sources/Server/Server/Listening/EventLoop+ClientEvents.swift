@@ -9,23 +9,25 @@ import A2RESP
 import A2Remote
 
 extension EventLoop {
-    /// Call only between two commands.
+    /// Call only between two commands. They may be those of `running`.
     @inline(__always)
-    func deliverClientEvents() {
+    func deliverClientEvents(during running: UnsafeMutablePointer<ClientConnection>? = nil) {
         guard node.clientEvents.hasEvents(for: index) else { return applyUserEdits() }
         let events = node.clientEvents.takeAll(for: index)
         // A message that was published after a revocation must not arrive.
         applyUserEdits()
-        read(events)
+        read(events, during: running)
     }
 
-    private func read(_ events: [ClientEvent]) {
+    private func read(_ events: [ClientEvent], during running: UnsafeMutablePointer<ClientConnection>?) {
         for event in events {
             switch event {
             case .served(let waiter, let reply): answer(waiter, reply)
             // Otherwise the key's tick retries.
             case .look(let key, let partitions): if takesWrites { executor.look(at: key, with: partitions) }
-            case .message(let publication): subscribers.deliver(publication, through: sockets)
+            case .message(let publication):
+                subscribers.deliver(publication, through: sockets)
+                sockets.sendPushedIfDue(except: running)
             case .invalidate(let client, let key, let prefix, let isStrong):
                 caches.noteWrite(to: key, prefix: prefix, isStrong: isStrong, for: client)
             case .invalidateAll: caches.invalidateAll(includesHosted: true)

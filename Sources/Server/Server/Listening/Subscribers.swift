@@ -97,8 +97,10 @@ struct Subscribers {
 }
 
 extension Subscribers {
-    /// From this size on, all subscribers share one copy of a payload.
-    private static var sharedPayloadBytesMin: Int { 4096 }
+    /// From this size on, all subscribers share one copy of a payload. A shared one is slower to send, especially over TLS.
+    private static func sharedPayloadBytesMin(subscriberCount: Int, _ sockets: ClientSockets) -> Int {
+        sockets.hasManyClientsForMemory ? min(max((1 << 20) / max(subscriberCount, 1), 256), 4096) : 4096
+    }
 
     func deliver(_ publication: Publication, through sockets: ClientSockets) {
         if let slots = channels[publication.channel] { deliver(publication, to: slots, by: nil, sockets) }
@@ -116,7 +118,7 @@ extension Subscribers {
         if let pattern { message.bulk(bytes: pattern.name) }
         message.bulk(bytes: publication.channel.name)
         let block =
-            publication.payload.count < Self.sharedPayloadBytesMin
+            publication.payload.count < Self.sharedPayloadBytesMin(subscriberCount: slots.count, sockets)
             ? nil : publication.payload.withView { CountedBlock.copying($0) }
         if block == nil { message.bulk(bytes: publication.payload) }
         func send(to slot: Int) {
@@ -131,5 +133,6 @@ extension Subscribers {
         // Sorting thousands of subscribers pays only where a run has to be replayed.
         if SimulationHooks.current == nil { slots.forEach(send) } else { slots.sorted().forEach(send) }
         block?.release()
+        sockets.pushedBytes += slots.count * (message.buffer.count + (block == nil ? 0 : 128))
     }
 }

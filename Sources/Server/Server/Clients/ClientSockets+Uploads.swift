@@ -1,0 +1,111 @@
+/// Large requests while the clients together are short of memory: the node stops reading them, except for one at a time.
+///
+/// Without that one, all could be half received and none could end. A client is closed only if it stalls in the middle of
+/// a request while others wait for its memory.
+import A2Base
+import A2NodeState
+import A2Options
+
+struct UploadQueue {
+    fileprivate struct Admitted {
+        let client: ClientAddress
+        let commandCount: Int
+        let sinceMilliseconds: Int64
+    }
+
+    /// Oldest first.
+    fileprivate var waiting: [ClientAddress] = []
+    /// The client that is read although memory is short.
+    fileprivate var admitted: Admitted?
+
+    @inline(__always) var isEmpty: Bool { waiting.isEmpty }
+}
+
+extension ClientSockets {
+    private static var silenceMillisecondsMax: Int64 { 2000 }
+    private static var admittedMillisecondsMax: Int64 { 10_000 }
+
+    /// Returns whether the rest of the input has to stay in the socket. `hasRead`: the buffer has new bytes, which may
+    /// complete its requests.
+    @inline(never)
+    func pausesUpload(of connection: UnsafeMutablePointer<ClientConnection>, hasRead: Bool) -> Bool {
+        let client = connection.session.pointee.place
+        connection.pointee.countMemory(on: node)
+        guard node.memory.areClientsNearLimit, !connection.pointee.isInLoginPool, !scheduler.isStopping,
+            uploads.admitted?.client != client || hasHadTurn(connection)
+        else { return false }
+        connection.pointee.mayHaveInput = true
+        if hasRead {
+            scheduler.continueReading(connection)
+        } else if !isHeld(connection), !exchange(&connection.pointee.awaitsMemory, with: true) {
+            probe("a large request waits for memory")
+            uploads.waiting.append(client)
+        }
+        return true
+    }
+
+    /// A suspended client is read again when it resumes.
+    private func isHeld(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
+        connection.pointee.isSuspended && !connection.pointee.isBackpressured
+    }
+
+    private func hasHadTurn(_ admitted: UnsafeMutablePointer<ClientConnection>) -> Bool {
+        admitted.pointee.commandCount != uploads.admitted?.commandCount || !admitted.pointee.isUploading
+            || isHeld(admitted)
+    }
+
+    /// Call at the end of a turn in which clients wait.
+    @inline(never)
+    func continueUploads() {
+        if let client = uploads.admitted?.client {
+            // A client that sends slowly need not delay the others while there is some memory left.
+            let isOver = connections[client].map {
+                hasHadTurn($0) || !$0.pointee.mayHaveInput && !node.memory.areClientsOverLimit
+            }
+            if isOver ?? true { uploads.admitted = nil }
+        }
+        let isShort = node.memory.areClientsNearLimit && !scheduler.isStopping
+        var admitted = uploads.admitted
+        var waiting = exchange(&uploads.waiting, with: [])
+        waiting.removeAll { client in
+            guard let connection = connections[client] else { return true }
+            if isShort, connection.pointee.isUploading, !isHeld(connection) {
+                guard admitted == nil else { return false }
+                admitted = UploadQueue.Admitted(
+                    client: client, commandCount: connection.pointee.commandCount, sinceMilliseconds: steadyMilliseconds
+                )
+            }
+            connection.pointee.awaitsMemory = false
+            scheduler.continueReading(connection)
+            return true
+        }
+        uploads.waiting = waiting
+        uploads.admitted = admitted
+    }
+
+    private func isSilent(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
+        steadyMilliseconds - connection.pointee.lastActiveMilliseconds > Self.silenceMillisecondsMax
+            && !connection.pointee.mayHaveInput && !connection.pointee.isSuspended && !connection.pointee.isAwaitingSync
+            && !connection.pointee.isBackpressured && !connection.pointee.isReady
+    }
+
+    /// Such a client sends very slowly, or does not read the replies for which its request has to wait.
+    private func isOverdue(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
+        guard let admitted = uploads.admitted, admitted.client == connection.session.pointee.place else { return false }
+        return steadyMilliseconds - admitted.sinceMilliseconds > Self.admittedMillisecondsMax && !hasHadTurn(connection)
+            && !connection.pointee.isAwaitingSync
+    }
+
+    /// Called by the tick.
+    func closeStalledUploads() {
+        guard !uploads.isEmpty, node.memory.areClientsOverLimit else { return }
+        for case let connection? in connections.slots
+        where connection.pointee.isUploading && connection.pointee.hasSocket {
+            guard isSilent(connection) || isOverdue(connection) else { continue }
+            warnings.noteClosed(
+                connection, "it has stalled in a large request, and others wait for its memory",
+                bytes: connection.pointee.countedBytes, limit: .memoryLimit)
+            scheduler.closeLater(connection)
+        }
+    }
+}
