@@ -83,4 +83,11 @@ extension UnsafeMutablePointer<Partition> {
         deinitialize(count: 1)
         initialize(to: fresh)
     }
+
+    /// Also takes back the changes of identity that a replay has made.
+    public func startOver(as replica: Replica, isStandalone: Bool, phase: HoldingPhase) {
+        pointee.causal = CausalState(replica, isStandalone: isStandalone)
+        pointee.phase = phase
+        startOver()
+    }
 }

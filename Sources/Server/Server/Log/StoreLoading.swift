@@ -1,5 +1,6 @@
 /// Loads a node's data at startup, on every core: the newest intact snapshot, then the log after it. Each thread
-/// handles its share of the partitions, and reads the whole log.
+/// handles its share of the partitions, and reads the whole log. If that needs too much memory, one thread loads all
+/// partitions together, which repeats the history that the node has had.
 import A2Base
 import A2Commands
 import A2Execution
@@ -42,6 +43,31 @@ struct StoreLoader {
         let totalBytes = (snapshot?.byteCount ?? 0) + Int(logEnd - start)
         progress.totalBytes.store(totalBytes, ordering: .relaxed)
         let shareCount = min(count * passCount(forBytes: totalBytes), max(Slots.partitionCount, count))
+        let blanks = (0..<Slots.partitionCount).map { node.partitions[$0] }.map {
+            (replica: $0.pointee.replica, isStandalone: $0.pointee.isStandalone, phase: $0.pointee.phase)
+        }
+        var sum: StoreLoad
+        do throws(StoreFailure) {
+            sum = try load(threads: count, shareCount: shareCount, now)
+        } catch {
+            // Shares are at different times of the log, so they may hold keys that never existed together.
+            guard case .tooLarge = error, shareCount > 1 else { throw error }
+            probe("a start is repeated in the order of the log")
+            node.process.log(2, "the memory is too short to load in parallel: loading again, in the order of the log")
+            for (index, blank) in blanks.enumerated() {
+                node.memory.withdraw(node.partitions[index])
+                node.partitions[index].startOver(
+                    as: blank.replica, isStandalone: blank.isStandalone, phase: blank.phase)
+            }
+            node.process.releaseMemory()
+            progress.doneBytes.store(0, ordering: .relaxed)
+            sum = try load(threads: 1, shareCount: 1, now)
+        }
+        sum.milliseconds = SystemClock.monotonicMilliseconds - started
+        return sum
+    }
+
+    private func load(threads count: Int, shareCount: Int, _ now: Int64) throws(StoreFailure) -> StoreLoad {
         let results = Guarded<[Result<StoreLoad, StoreFailure>]>([])
         var threads: [Thread] = []
         for share in 0..<count {
@@ -72,7 +98,6 @@ struct StoreLoader {
         for result in results.withLock({ $0 }) {
             sum.framesReplayed += try result.get().framesReplayed
         }
-        sum.milliseconds = SystemClock.monotonicMilliseconds - started
         return sum
     }
 
@@ -121,9 +146,7 @@ struct StoreLoader {
                 &room, afterBytes: Room.checkedBytes, &replayer, at: snapshot.header.createdUnixMilliseconds - 5000)
             defer { progress.doneBytes.add(snapshot.byteCount(ofPartition: partition), ordering: .relaxed) }
             let isLarge = snapshot.pieceCount(ofPartition: partition) > workLimit(16, small: 2)
-            if isLarge, replayer.reload(partition, inChunks: { read(partition, of: snapshot, into: &state, $0) }) {
-                continue
-            }
+            if isLarge, try reloadInChunks(partition, of: snapshot, through: &state, &replayer, &room) { continue }
             state.removeAll()
             do throws(StorageError) {
                 try snapshot.forEachPiece(ofPartition: partition) { state.append($0) }
@@ -137,6 +160,22 @@ struct StoreLoader {
                 throw .snapshot(snapshot.path, partition: partition, error)
             }
         }
+    }
+
+    /// One partition can be most of the data, so the memory is checked after each chunk.
+    private func reloadInChunks(
+        _ partition: Int, of snapshot: SnapshotReader, through chunk: inout ByteBuffer,
+        _ replayer: inout LogReplayer<PartitionLocks>, _ room: inout Room
+    ) throws(StoreFailure) -> Bool {
+        var fits = true
+        let isLoaded = replayer.reload(partition) { take in
+            read(partition, of: snapshot, into: &chunk) { bytes in
+                fits = ProcessFacts.residentBytes <= room.thresholdBytes || waitForRoom(&room)
+                return fits && take(bytes)
+            }
+        }
+        guard fits else { throw tooLarge(room) }
+        return isLoaded
     }
 
     /// The tools do not end their pieces with slices. Reading such a section whole also reports any damage.
@@ -182,7 +221,7 @@ extension StoreLoader {
         }
     }
 
-    /// Frees memory if the process is near its limit, and fails if that does not help. A start never waits for memory.
+    /// Frees memory if the process is near its limit, and fails if that does not help. It waits only for the other threads.
     private func check(
         _ room: inout Room, afterBytes bytes: Int, _ replayer: inout LogReplayer<PartitionLocks>,
         at unixMilliseconds: Int64
@@ -193,6 +232,10 @@ extension StoreLoader {
         room.uncheckedBytes = 0
         guard ProcessFacts.residentBytes > room.thresholdBytes else { return }
         makeRoom(&room, &replayer)
+        guard waitForRoom(&room) else { throw tooLarge(room) }
+    }
+
+    private func waitForRoom(_ room: inout Room) -> Bool {
         let stepBytes = (room.shares.processBytes - room.shares.residentBytesMax) / 4
         // The other threads make room too.
         for _ in 0..<250 {
@@ -200,11 +243,15 @@ extension StoreLoader {
             node.process.releaseMemory()
             let residentBytes = ProcessFacts.residentBytes
             room.thresholdBytes = max(residentBytes + stepBytes / 2, room.shares.residentBytesMax)
-            if residentBytes < room.shares.processBytes - stepBytes { return }
+            if residentBytes < room.shares.processBytes - stepBytes { return true }
             MachineFacts.pause(milliseconds: 20)
         }
+        return false
+    }
+
+    private func tooLarge(_ room: Room) -> StoreFailure {
         let dataBytes = node.memory.dataBytes / max(progress.percent, 1) * 100
-        throw .tooLarge(
+        return .tooLarge(
             limitBytes: room.shares.processBytes, percent: progress.percent,
             neededBytes: max(MemoryShares.limitBytes(forData: dataBytes), room.shares.processBytes / 8 * 9))
     }
