@@ -7,6 +7,7 @@ import A2OS
 import A2Options
 import A2RESPClient
 import A2Server
+import A2ToolSupport
 
 StandardStreams.openMissing()
 ProcessEnd.normally(run(Array(ProcessFacts.arguments.dropFirst())))
@@ -19,6 +20,7 @@ private func run(_ words: [String]) -> Int32 {
             return ExitStatus.success
         }
         try ClientSecurity.adopt(arguments)
+        if ["backup", "inspect", "snapshot", "undo"].contains(arguments.subcommand.name) { MemoryWatch.start() }
         switch arguments.subcommand.name {
         case _ where ConsoleMain.printsView(arguments.invoked): return ConsoleMain.run(arguments)
         case "serve": return try serve(arguments)

@@ -15,24 +15,12 @@ public enum ProcessFacts {
     public static var physicalMemoryBytes: Int { simulated == nil ? Int(a2_physical_memory_bytes()) : 1 << 32 }
 
     /// Physical memory, or the lowest limit of the process' control group and its ancestors.
-    public static var usableMemoryBytes: Int {
-        func lines(_ path: String) -> [Substring] {
-            String(decoding: (try? Files.read(path)) ?? [], as: UTF8.self).split(separator: "\n")
-        }
-        let groups = lines("/proc/self/cgroup").map {
-            $0.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
-        }
-        func limits(controller: Substring, file: Substring) -> [Int] {
-            let group = groups.first { $0.count == 3 && $0[1] == controller }?[2].split(separator: "/") ?? []
-            return (0...group.count).compactMap { depth in
-                let path = ["/sys/fs/cgroup", controller] + group.prefix(depth) + [file]
-                return lines(path.joined(separator: "/")).first.flatMap { Int($0) }
-            }
-        }
-        // Versions 2 and 1 of control groups.
-        let all =
-            limits(controller: "", file: "memory.max") + limits(controller: "memory", file: "memory.limit_in_bytes")
-        return all.reduce(physicalMemoryBytes, min)
+    public static var usableMemoryBytes: Int { ControlGroup.limited.map(\.limitBytes).reduce(physicalMemoryBytes, min) }
+
+    /// The memory that this process can take before the kernel has to end it, or another one of its control group.
+    public static var freeMemoryBytes: Int {
+        let machineBytes = ControlGroup.figures(in: "/proc/meminfo")["MemAvailable:"].map { $0 << 10 }
+        return ControlGroup.limited.map(\.freeBytes).reduce(machineBytes ?? physicalMemoryBytes, min)
     }
 
     public static var cpuTimes: CPUTimes {

@@ -48,7 +48,9 @@ final class ScratchNode {
         origin.clusterID = KeptReplication(identity.members)?.cluster.id
         self.origin = origin
         var pages = PageSource.heap
-        if case let limitBytes = ProcessFacts.usableMemoryBytes / 2, limitBytes > 0, expectedBytes > limitBytes / 2 {
+        if case let limitBytes = expectedBytes > 0 ? ProcessFacts.freeMemoryBytes / 2 : 0, limitBytes > 0,
+            expectedBytes > limitBytes / 2
+        {
             pages = .heap(coldStore: try Self.temporaryTier(cluster: identity.clusterName).store)
             settings.set(.maxmemory, .integer(limitBytes), from: .standard)
         }

@@ -69,7 +69,9 @@ final class PastSnapshot: SnapshotSource {
         self.history = history
         self.moment = moment
         self.keys = keys
-        let shareBytes = workLimit(512 << 20, small: 256 << 10) / min(history.sources.count, 4)
+        // Small keys take several times the memory of their records, and a partition's state is copied.
+        let fittingBytes = max(ProcessFacts.freeMemoryBytes / 8 / max(history.sources.count, 1), 1 << 20)
+        let shareBytes = min(workLimit(512 << 20, small: 256 << 10) / min(history.sources.count, 4), fittingBytes)
         replays = try history.sources.enumerated().compactMap { index, source in
             try NodeReplay(source, end: moment.end(inArchiveAt: index), keys: keys, shareBytes: shareBytes, tool: tool)
         }
