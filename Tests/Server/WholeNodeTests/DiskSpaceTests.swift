@@ -56,6 +56,38 @@ import Testing
         }
     }
 
+    @Test("Writes resume once the amount that the advice names is freed") func advice() {
+        simulate(Layout(regions: [1], options: ["snapshot-compression=no"])) { cluster in
+            cluster.expectedErrors += ["No space left", "the disk is full"]
+            let disk = cluster[1].machine.disk
+            disk.capacityBytes = disk.usedBytes + 10_000
+            let value = String(repeating: "x", count: 5000)
+            let refused = (0..<1000).first { cluster.client(1).call("SET key\($0) \(value)").isError }
+            cluster.expect(refused != nil, "the disk does not fill")
+            var words: [Substring] = []
+            cluster.wait {
+                let advice = cluster.ask(cluster[1], "A2.HEALTH").leaves.first { $0.hasPrefix("free at least ") }
+                words = advice?.split(separator: " ") ?? []
+                return advice == nil ? "no amount is named" : nil
+            }
+            let unit: Double = words[4] == "MB" ? 0x1p20 : words[4] == "KB" ? 0x1p10 : 1
+            disk.capacityBytes += Int((Double(words[3]) ?? 0) * unit)
+            cluster.wait(milliseconds: 3000) { cluster.client(1).call("SET k v").errorText }
+        }
+    }
+
+    @Test("A write that is larger than the free space gets MISCONF, and smaller ones continue") func largeWrite() {
+        simulate(Layout(regions: [1])) { cluster in
+            let disk = cluster[1].machine.disk
+            disk.capacityBytes = disk.usedBytes + (1 << 20)
+            cluster.pass(milliseconds: 1500)
+            let reply = cluster.client(1).run([["SET", "large", String(repeating: "x", count: 3 << 20)]])[0]
+            cluster.expect(reply.errorText?.hasPrefix("MISCONF") == true, "the reply is \(reply.leaves)")
+            cluster.expect("SET small v", at: 1, gives: "OK")
+            cluster.expect("EXISTS large", at: 1, gives: "0")
+        }
+    }
+
     @Test("The writes of a peer leave room for DEL and FLUSHALL") func filledByPeer() {
         simulate(Layout(regions: [2], fsync: "everysec", options: ["snapshot-compression=no"])) { cluster in
             cluster.expectedErrors += ["No space left", "the disk is full"]

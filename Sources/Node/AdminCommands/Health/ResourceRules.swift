@@ -71,6 +71,20 @@ let resourceRules: [FindingRule] = [
             "it takes no data from its peers, with \(facts.memoryText)\(amount)")
     },
     FindingRule(
+        code: "index-too-large", severity: .critical,
+        meaning:
+            "A search index does not fit into the memory of the process, so its queries fail on this node. The node builds "
+            + "it again once there is room.",
+        nextStep: "raise memory-limit, delete keys, or drop the index with FT.DROPINDEX"
+    ) { facts in
+        facts.node.indexes.contents.indexes.compactMap { index in
+            index.shortageText(on: facts.node).map { text in
+                let name = Culprit.escaped(index.name)
+                return Observation(evidence: "queries of \(name) fail: \(text)", subject: name)
+            }
+        }
+    },
+    FindingRule(
         code: .memoryLow, severity: .warning,
         meaning: "The node has used 90% of maxmemory under the policy noeviction, or of the machine's without a limit.",
         nextStep: memoryAdvice
@@ -127,7 +141,9 @@ let resourceRules: [FindingRule] = [
     ) { facts in
         var effects = facts.disk.diskIsFull ? ["rejects writes and pauses replication"] : []
         if facts.keyspaces.contains(where: \.isDiskFull) { effects.append("cannot vote in strong keyspaces") }
-        return .when(!effects.isEmpty, "its disk is full, so it " + effects.joined(separator: ", and "))
+        guard !effects.isEmpty else { return [] }
+        let evidence = "its disk is full, so it " + effects.joined(separator: ", and ")
+        return [Observation(evidence: evidence, nextStep: facts.disk.diskIsFull ? facts.disk.fullDiskAdvice : nil)]
     },
     FindingRule(
         code: .openFilesExhausted, severity: .critical,
@@ -236,7 +252,7 @@ let resourceRules: [FindingRule] = [
 
 private let memoryAdvice =
     "raise maxmemory and any memory-limit, choose a maxmemory-policy, or delete keys; see what fills it: a2 console :memory"
-private let diskAdvice = "free space in the file system of its data directory, enlarge it, or delete keys"
+private let diskAdvice = "free space in the file system of its data directory, or enlarge it"
 
 private func withoutCode(_ error: String) -> String { String(error.drop { $0 != " " }.dropFirst()) }
 

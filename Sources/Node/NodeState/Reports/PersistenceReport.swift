@@ -1,4 +1,5 @@
 /// The latest status of the write-ahead log and the snapshots, for INFO and LASTSAVE.
+import A2Base
 
 public struct PersistenceReport: Sendable {
     public enum Shortage: Sendable {
@@ -21,6 +22,8 @@ public struct PersistenceReport: Sendable {
     /// The resource that the log lacks for its next segment.
     public var shortage: Shortage?
     public var diskIsFull: Bool { shortage == .space }
+    /// The free space with which the log continues: its next segment, and a batch that waits.
+    public var neededDiskBytes = 0
     /// See `SnapshotSchedule.Decision.isDiskPressed`.
     public var diskIsPressed = false
     /// Writes have recently waited seconds for the disk.
@@ -55,6 +58,14 @@ public struct PersistenceReport: Sendable {
     public var bytesTruncated = 0
 
     public init() {}
+
+    /// The amount has a margin, since its text is rounded.
+    public var fullDiskAdvice: String {
+        let missingBytes = max(neededDiskBytes - (diskSpace?.freeBytes ?? 0), 0) + neededDiskBytes / 8
+        return
+            "free at least \(String(humanBytes: missingBytes)) in the file system of its data directory, or enlarge it. "
+            + "Deleted keys free their disk space only once a snapshot of the remaining data fits"
+    }
 }
 
 public struct DiskSpace: Sendable, Equatable {

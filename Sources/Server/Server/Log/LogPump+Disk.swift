@@ -87,7 +87,7 @@ extension LogPump {
         shared.node[gate: .disk] = WriteGate("MISCONF Errors writing to the write-ahead log: \(reason)")
         shared.logger.error(
             found == .space
-                ? "the disk is full: writes other than DEL and FLUSHALL are refused and replication to this node is paused; delete keys or free space in the data directory's file system, and both resume"
+                ? "the disk is full: writes other than DEL and FLUSHALL are refused and replication to this node is paused; \(shared.node.persistence.withLock { $0.fullDiskAdvice })"
                 : "the limit of open files is reached: writes are refused and replication to this node is paused; raise the limit with prlimit, and both resume",
             ["reason": .text("\(error)")])
     }
@@ -114,6 +114,9 @@ extension LogPump {
         let end = writer.endPosition
         let durable = writer.durablePosition
         let segments = writer.segmentCount
+        let neededBytes =
+            shortage == .space
+            ? shared.node.settings.integer(.logSegmentBytes) + batch.count + (batchTail?.view.count ?? 0) : 0
         shared.node.persistence.withLock {
             $0.fsync = counts.fsync
             $0.logStart = start
@@ -126,6 +129,7 @@ extension LogPump {
             $0.lastSyncMicroseconds = counts.lastSyncMicroseconds
             $0.slowestSyncMicroseconds = counts.slowestSyncMicroseconds
             $0.shortage = shortage
+            $0.neededDiskBytes = neededBytes
         }
     }
 }

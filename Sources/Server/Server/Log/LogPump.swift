@@ -33,7 +33,7 @@ final class LogPump: @unchecked Sendable {
     private var position: UInt64
     var batch = ByteBuffer(capacity: 1 << 20)
     /// The body of the batch's last entry, if that is large. Copying a gigabyte would make the peers' frames wait.
-    private var batchTail: LargeBody?
+    private(set) var batchTail: LargeBody?
     private var batchEntries = 0
     /// The bytes of all bodies that were taken from outside the ring.
     private var besideBytes: UInt64 = 0
