@@ -183,7 +183,11 @@ extension SimulatedCluster {
             var copy = cluster[3].machine.disk
             cluster.restart(cluster[3]) { copy = copy.copyOfFiles(seed: 1) }
             cluster.restart(cluster[3]) { cluster[3].machine.disk = copy }
-            cluster.expect(cluster.voter(of: 3) != voter, "the node votes with the promises of the copy")
+            cluster.expect(cluster[3].hasLogged("continues as another voter"), "the node is ready as the former voter")
+            // Node 1 shows the new voter only once its owner has committed that change.
+            cluster.wait(milliseconds: 5000) {
+                [nil, voter].contains(cluster.voter(of: 3)) ? "the node votes with the promises of the copy" : nil
+            }
         }
     }
 
