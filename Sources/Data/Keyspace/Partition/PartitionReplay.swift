@@ -84,7 +84,7 @@ extension UnsafeMutablePointer<Partition> {
         initialize(to: fresh)
     }
 
-    /// Also takes back the changes of identity that a replay has made.
+    /// Resets the partition to empty, with the replica id, standalone state and phase that it had before a replay.
     public func startOver(as replica: Replica, isStandalone: Bool, phase: HoldingPhase) {
         pointee.causal = CausalState(replica, isStandalone: isStandalone)
         pointee.phase = phase
