@@ -50,7 +50,8 @@ public final class Quarantine: Sendable {
 
     // MARK: The choices
 
-    /// Returns false if the choice was made before. With `isAgain` the culprit has crashed the node in spite of that.
+    /// Returns whether the choice is new, or has changed. `isAgain` means that the culprit has crashed the previous
+    /// process, although it may have been left out.
     @discardableResult
     public func add(_ culprit: Culprit, isAgain: Bool = false) -> Bool {
         change { choices in
@@ -59,9 +60,10 @@ public final class Quarantine: Sendable {
                 choices.append(choice)
                 return true
             }
-            if case .write = culprit { choice.isOpaque = true }
-            if isAgain { choices[index] = choice }
-            return isAgain
+            guard isAgain, !choices[index].isOpaque else { return false }
+            choice.isOpaque = culprit.isWrite
+            choices[index] = choice
+            return true
         }
     }
 
@@ -177,6 +179,7 @@ public final class Quarantine: Sendable {
     }
 
     private static func decode(_ records: ByteView) -> (records: [Record], isWhole: Bool) {
+        probe("the quarantine decodes a frame")
         var reader = ByteReader(records)
         var decoded: [Record] = []
         while !reader.isAtEnd {
@@ -238,6 +241,16 @@ public final class Quarantine: Sendable {
     /// `stamp` is not later than any frame of the repair, and `position` is after all of them in the backlog.
     public func finishRepair(of culprit: Culprit, stamp: Stamp, position: UInt64) {
         update(culprit) { $0.progress = .repaired(stamp, position: position) }
+    }
+}
+
+extension Culprit {
+    public var isWrite: Bool { if case .write = self { true } else { false } }
+}
+
+extension Partition {
+    public func skipsWrite(_ stamp: Stamp) -> Bool {
+        quarantine?.culprits.contains(.write(partition: index, stamp: stamp)) == true
     }
 }
 

@@ -237,7 +237,7 @@ final class BackupThread {
             clusterID: destination.clusterID, node: destination.node, nodeName: node.name,
             fromUnixMilliseconds: readClock())
         index.sequence = ((own + [previous].compactMap(\.self)).map(\.sequence).max() ?? 0) + 1
-        index.skippedWrites = node.quarantine.culprits.filter { if case .write = $0 { true } else { false } }
+        index.skippedWrites = node.quarantine.culprits.filter(\.isWrite)
         let keyPath = node.settings.text(.peerKeyFile)
         let keys = BackupKeys(
             encryption: destination.key,

@@ -17,6 +17,9 @@ final class QuarantineKeeper {
     private var unsaved: [(culprit: Culprit, records: [UInt8])] = []
     /// The choices that this start has made, until they are audited.
     private var added: [Culprit] = []
+    /// Whether this start skips the write that has crashed the previous process, or skips it in a safer way. Another
+    /// crash on that write is then no repetition.
+    private(set) var hasNewRemedy = false
 
     /// Call before the data is loaded. `crashed` is the culprit of the crash that has ended the previous process.
     init(_ node: Node, _ store: Store?, crashed: Culprit?, _ logger: Logger) throws(StoreFailure) {
@@ -31,10 +34,20 @@ final class QuarantineKeeper {
         guard quarantine.read(keptText) else {
             throw .otherNode("\(store?.path ?? "")/quarantine is damaged: remove it, and give its options again")
         }
+        if let crashed, crashed.isWrite, quarantine.culprits.contains(crashed),
+            quarantine.add(crashed, isAgain: true)
+        {
+            hasNewRemedy = true
+            logger.warning(
+                "\(crashed) has crashed this node although it was skipped, so it is no longer decoded. Its keys are "
+                    + "unknown, and may differ between the nodes until anti-entropy has compared them; see a2 help crashes"
+            )
+        }
         for option in [Option.skipWrite, .dropKey] {
             let culprits = node.settings.list(option).compactMap { Culprit(option: option.name, value: $0) }
             added += culprits.filter { quarantine.add($0, isAgain: $0 == crashed) }
         }
+        if let crashed, crashed.isWrite, added.contains(crashed) { hasNewRemedy = true }
         for index in 0..<Slots.partitionCount { quarantine.watch(node.partitions[index]) }
         // A snapshot may have taken the place of the frame in the log before its keys were written anew.
         for case .write(let partition, let stamp) in quarantine.culprits {

@@ -59,10 +59,13 @@ final class CrashReporter {
         node.health.crash.withLock { $0 = (latest?.text ?? "", summary) }
     }
 
+    /// The next crash counts as a first one, after which the service manager starts the node again.
+    func forgetPreviousCulprit() { handler.forgetPreviousCulprit() }
+
     func age(on node: Node) {
         guard SystemClock.monotonicMilliseconds >= recentUntilMilliseconds else { return }
         recentUntilMilliseconds = .max
-        handler.forgetPreviousCulprit()
+        forgetPreviousCulprit()
         node.health.crash.withLock { $0.summary = nil }
     }
 }

@@ -69,6 +69,7 @@ public enum ServerMain {
         let startup = try StartupNotifier(notify)
         let quarantine = try QuarantineKeeper(
             runtime.shared.node, chosen.store, crashed: crashes.previous?.culprit, logger)
+        if quarantine.hasNewRemedy { crashes.forgetPreviousCulprit() }
         try runtime.recover(quarantine)
         try launch.loadUsers(into: runtime.shared.node.users)
         let operations = Operations(
