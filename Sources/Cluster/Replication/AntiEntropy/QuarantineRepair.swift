@@ -2,7 +2,11 @@
 ///
 /// Of two concurrent repairs one wins, and the increments that only the other has seen would be lost. So the members take
 /// turns by the clock, and the first repair that arrives makes the others unnecessary.
+///
+/// A repair also undoes the removals that its node has not seen. So that node first catches up with its peers, after the skip
+/// and after each new link. It waits while it has no link at all, since nobody would receive the repair.
 import A2Base
+import A2CRDT
 import A2Execution
 import A2Keyspace
 import A2Membership
@@ -13,13 +17,18 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = []
     private let replicator: Replicator<Locking>
+    private let freshness: FreshnessCheck<Locking>
     private var dueMilliseconds = Int64.max
+    /// The skipped writes and the links that there were when the node last began to catch up.
+    private var known: (writes: Set<Culprit>, links: Set<Int>) = ([], [])
 
     private static var turnMilliseconds: Int64 { 2000 }
     private static var turnCountMax: Int { 16 }
+    private static var loggedKeysMax: Int { 20 }
     private static var pollMilliseconds: Int64 { 50 }
 
-    init(_ replicator: Replicator<Locking>) {
+    init(_ replicator: Replicator<Locking>, _ freshness: FreshnessCheck<Locking>) {
+        self.freshness = freshness
         network = replicator.network
         self.replicator = replicator
     }
@@ -31,16 +40,37 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
     func tick(_ now: Moment) {
         let repairs = node.quarantine.repairs
         dueMilliseconds = repairs.isEmpty ? .max : now.monotonicMilliseconds + Self.pollMilliseconds
-        guard !repairs.isEmpty, hasTurn(now), !node.isStarting, hasCaughtUp else { return }
+        guard !repairs.isEmpty else { return }
+        let hasCurrentValues = catchUp(before: Set(repairs.map(\.culprit).filter(\.isWrite)))
+        guard hasTurn(now), !node.isStarting, isInService else { return }
         for (culprit, partition, targets) in repairs
-        where replicator.executor.repair(culprit, in: partition, targets: targets) {
+        where (hasCurrentValues || !culprit.isWrite)
+            && replicator.executor.repair(culprit, in: partition, targets: targets)
+        {
             probe("the keys of a skipped frame are written anew")
-            log(.notice, "\(culprit) is left out, and all nodes get this node's values for its keys")
+            log(.notice, "\(culprit) is left out, and " + describeRepair(of: targets))
         }
     }
 
-    /// Otherwise the node would write outdated values. One that leaves keeps its partitions until it has repaired them.
-    private var hasCaughtUp: Bool {
+    /// Returns whether the node has caught up since it has skipped these writes.
+    private func catchUp(before writes: Set<Culprit>) -> Bool {
+        if writes.isEmpty || network.members.present.allSatisfy({ $0.node == nodeID }) { return true }
+        let links = Set(network.downstreams.map(\.number))
+        if !writes.isSubset(of: known.writes) || !links.isSubset(of: known.links) { freshness.catchUpAgain() }
+        known = (writes, links)
+        return !links.isEmpty && network.counters.freshness == .current
+    }
+
+    private func describeRepair(of targets: [Quarantine.Target]) -> String {
+        if targets.isEmpty { return "this node knows of no key that it has to write anew" }
+        let names = targets.compactMap { if case .key(let key) = $0 { Culprit.escaped(key.key) } else { nil } }
+        let shown = Set(names).sorted().prefix(Self.loggedKeysMax)
+        let examples = shown.isEmpty ? "" : ", such as " + shown.map { $0.prefix(100) }.joined(separator: " ")
+        return "all nodes get this node's values for its keys" + examples
+    }
+
+    /// A node that leaves keeps its partitions until it has repaired them.
+    private var isInService: Bool {
         guard let obstacle = node.serviceVerdict().obstacle else { return true }
         return obstacle.cause == .other && network.membership.isDraining && network.counters.freshness == .current
             && network.detector.stall == nil

@@ -71,6 +71,9 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
+    /// Makes the node behind until it has what its peers have now. It stays ready meanwhile.
+    func catchUpAgain() { fallBehind(.behindSinceSeparation) }
+
     private func expectPeers(_ now: Moment) {
         dialsExpectedMilliseconds = now.monotonicMilliseconds + settings.timing.recoveryMilliseconds
         network.counters.peersExpectedMilliseconds = dialsExpectedMilliseconds

@@ -88,7 +88,7 @@ public struct ClusterReport: Sendable {
         case behindSinceStart
         /// The node was paused, or its disk was full or stuck.
         case behindSinceOutage
-        /// With spread data only: the node was cut off.
+        /// The node was cut off and has spread data, or it has to repair a skipped write.
         case behindSinceSeparation
         case current
     }
