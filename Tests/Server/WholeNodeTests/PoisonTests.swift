@@ -20,6 +20,28 @@ extension SimulatedCluster {
         start(node)
     }
 
+    /// In a cluster of two, node 2 has just skipped a write that replaces the value old of the key k.
+    fileprivate func skipWriteWithoutRepair() -> SimulatedNode {
+        _ = ask(self[1], ["SET k old", "WAIT 1 0"].map(\.words))
+        plant("poison")
+        let node = self[2]
+        isSupervising = true
+        node.allowedErrors.append((["crashed"], .max))
+        ask(self[1], "SET k poison")
+        for isLast in [false, true] {
+            wait { node.process?.state == .running ? "the node does not crash" : nil }
+            if !isLast { start(node) }
+        }
+        node.options = [remedy(of: node) ?? ""]
+        // The node's turn to repair has just ended.
+        while unixMilliseconds % 4000 / 100 != 31 { pass(milliseconds: 10) }
+        var hasSkipped = false
+        onProbe = { _, name in hasSkipped = hasSkipped || name == "a frame is skipped" }
+        start(node)
+        wait { hasSkipped ? nil : "nothing is skipped" }
+        return node
+    }
+
     fileprivate func expectFinding(_ code: String, at node: SimulatedNode) {
         wait { ask(node, "A2.HEALTH").leaves.contains(code) ? nil : "node \(node.id) does not report \(code)" }
     }
@@ -86,6 +108,30 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("The remedy is needed only once, even if the decoder crashes", arguments: [1, 3])
+    func crashingDecoder(nodeCount: Int) {
+        simulate(Layout(regions: [nodeCount])) { cluster in
+            cluster.ask(cluster[1], "SET k old")
+            cluster.plant("poison")
+            cluster.onProbe = { _, name in
+                guard name == "the quarantine decodes a frame" else { return }
+                if Activity.records?.array.firstRange(of: "poison".utf8) != nil { SimulationHooks.current?.onTrap() }
+            }
+            cluster.followingRemedies {
+                _ = cluster.ask(cluster[1], ["SET k poison", "SET {k}later v"].map(\.words))
+                cluster.pass(milliseconds: 100)
+                if nodeCount == 1 { cluster.killAndStart(cluster[1]) }
+            }
+            let node = cluster[nodeCount]
+            cluster.expect(node.hasLogged("it is no longer decoded"), "the decoder has not crashed")
+            cluster.expect("MGET k {k}later", at: node.id, gives: "old v")
+            cluster.allowingErrors(["differ from node"], on: cluster.nodes) {
+                cluster.awaitEqualData(milliseconds: 120_000)
+            }
+            cluster.expect("GET k", at: node.id, gives: nodeCount == 1 ? "old" : "poison")
+        }
+    }
+
     @Test("A skipped flush takes no key") func flush() {
         simulate(Layout()) { cluster in
             _ = cluster.ask(cluster[1], ["SET {a}s v", "RPUSH {a}l a b", "WAIT 2 0"].map(\.words))
@@ -100,27 +146,47 @@ extension SimulatedCluster {
 
     @Test("A repair that a snapshot and a crash have interrupted is completed") func interruptedRepair() {
         simulate(Layout(regions: [2], options: ["repair-interval=3"])) { cluster in
-            _ = cluster.ask(cluster[1], ["SET k old", "WAIT 1 0"].map(\.words))
-            cluster.plant("poison")
-            let node = cluster[2]
-            cluster.isSupervising = true
-            node.allowedErrors.append((["crashed"], .max))
-            cluster.ask(cluster[1], "SET k poison")
-            for isLast in [false, true] {
-                cluster.wait { node.process?.state == .running ? "the node does not crash" : nil }
-                if !isLast { cluster.start(node) }
-            }
-            node.options = [cluster.remedy(of: node) ?? ""]
-            // The node's turn to repair has just ended.
-            while cluster.unixMilliseconds % 4000 / 100 != 31 { cluster.pass(milliseconds: 10) }
-            cluster.start(node)
-            cluster.wait { node.hasLogged("skipped the write") ? nil : "nothing is skipped" }
+            let node = cluster.skipWriteWithoutRepair()
+            cluster.wait { node.hasLogged("skipped the write") ? nil : "the records are not saved" }
             cluster.ask(node, "SAVE")
             cluster.expect(!node.hasLogged("is left out, and"), "the repair was too quick")
             cluster.killAndStart(node)
             cluster.awaitReady([node])
             cluster.awaitEqualData(milliseconds: 10_000)
             cluster.expect("GET k", at: 1, gives: "old")
+        }
+    }
+
+    @Test("A node that is cut off after a skip does not bring back a key that is deleted meanwhile") func lateRepair() {
+        simulate(Layout(regions: [2])) { cluster in
+            let node = cluster.skipWriteWithoutRepair()
+            cluster.isolate(node) {
+                cluster.ask(cluster[1], "DEL k")
+                cluster.pass(milliseconds: 30_000)
+            }
+            cluster.awaitPlacement()
+            cluster.pass(milliseconds: 10_000)
+            cluster.awaitEqualData()
+            cluster.expect("EXISTS k", at: 1, gives: "0")
+        }
+    }
+
+    @Test("An undo through the author, which has not skipped the write, leaves it out too") func undoAtAuthor() {
+        simulate(Layout()) { cluster in
+            cluster.ask(cluster[1], "HSET h f old")
+            cluster.plant("poison")
+            var time: Int64 = 0
+            cluster.followingRemedies {
+                cluster.ask(cluster[1], "HSET h f poison")
+                cluster.pass(milliseconds: 100)
+                time = cluster.unixMilliseconds
+            }
+            cluster.ask(cluster[1], "HSET h f later")
+            let line = "\(time) --key h --overwrite --yes --node \(cluster[1].machine.host):6379"
+            let (isSuccess, output) = cluster.run(.undo, line, on: cluster[1], main: SnapshotMain.undo)
+            cluster.expect(isSuccess, output)
+            cluster.awaitEqualData()
+            cluster.expect("HGET h f", at: 2, gives: "old")
         }
     }
 

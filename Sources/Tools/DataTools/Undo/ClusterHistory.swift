@@ -3,6 +3,7 @@
 import A2Backup
 import A2Base
 import A2Consensus
+import A2Keyspace
 import A2NodeState
 import A2OS
 import A2Options
@@ -48,6 +49,7 @@ final class ClusterHistory {
         let votesInAll = keyspaces.allSatisfy { keyspace in
             keyspace["voters"]?.elements?.contains { $0["node"]?.integer == session.members[0].id } == true
         }
+        let skipped = Self.skippedWrites(in: session)
         for member in session.members where sources.isEmpty || info["a2_spread"] == "1" || !votesInAll {
             guard let persistence = try session.ask(member, "INFO", "persistence")?.text else {
                 tool.warn("\(member.name) does not answer, so its history is left out")
@@ -57,15 +59,26 @@ final class ClusterHistory {
             if member == session.members[0], let setting = try connection.setting("data-dir"),
                 let path = LocalNode.directory(setting: setting, processID: info["process_id"] ?? "")
             {
-                try add(path, named: path)
+                try add(path, named: path, skipping: skipped)
                 continue
             }
             let copy = try fetch(member, session, since: since, tool)
-            try add(copy.path, named: "the history of \(member.name)")
+            try add(copy.path, named: "the history of \(member.name)", skipping: skipped)
         }
         guard sources.isEmpty else { return }
         throw ToolFailure.refused(
             "\(connection.endpoint) keeps no history (--ephemeral): give the data directory of a node that does")
+    }
+
+    /// The author of a write that its peers skip does not know that, so its history would bring the write back.
+    private static func skippedWrites(in session: ClusterSession) -> [Culprit] {
+        let quarantine = Quarantine()
+        for member in session.members {
+            // Most nodes have no such file.
+            let reply = try? session.ask(member, "A2.FILES", "quarantine", "0", "\(1 << 20)")
+            _ = quarantine.read(reply?.bytes ?? [])
+        }
+        return quarantine.culprits.filter(\.isWrite)
     }
 
     deinit { scratch?.remove() }

@@ -247,6 +247,7 @@ private final class KeyHistory {
     func observe(
         _ header: FrameHeader, _ records: ByteView, at time: Int64, _ apply: () throws(ReplayFailure) -> Void
     ) throws(ReplayFailure) {
+        if partition.pointee.skipsWrite(header.stamp) { return try apply() }
         var isNamed = false
         var isFlushed = false
         KeyTouch.forEach(in: records) { touch in
