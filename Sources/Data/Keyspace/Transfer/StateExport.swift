@@ -174,6 +174,8 @@ public struct StateExport: Sendable {
     private func write(
         _ entry: Entry, at place: CellPlace, partition: UnsafeMutablePointer<Partition>, to out: inout ByteBuffer
     ) {
+        Activity.beginKey(place.key, database: place.database)
+        defer { Activity.endKey() }
         let mayBeBack = partition.pointee.resurrectedKeys.mayContain(entry.stamp)
         let stamp = mayBeBack ? partition.pointee.resurrectedKeys.raised : entry.stamp
         if stamp <= since {

@@ -11,7 +11,7 @@ let crashRules: [FindingRule] = [
     FindingRule(
         code: "node-crashed", severity: .warning,
         meaning: "The node's previous process has crashed. The finding stays for ten minutes.",
-        nextStep: "please send its backtrace with a bug report: a2 report -o report.tar.gz"
+        nextStep: "please send its backtrace with a bug report: a2 report -o report.tar.gz; see: a2 help crashes"
     ) { facts in facts.node.health.crash.withLock { $0.summary }.map { [Observation(evidence: $0)] } ?? [] },
     FindingRule(
         code: "write-undecodable", severity: .critical,
