@@ -180,7 +180,7 @@ public final class Tier: Sendable {
         while !isDone.withLock({ $0 }) { MachineFacts.pause(milliseconds: 1) }
     }
 
-    /// Only readers call this, because a thread inherits its priority, and that of the snapshot's thread is low.
+    /// Only readers call this, because a thread inherits its priority, and that of a background snapshot is low.
     func keepSpareReader() {
         if change({ $0.pinned.addSpareReader() }), (try? startReader()) == nil {
             change { $0.pinned.noteReaderFailed() }

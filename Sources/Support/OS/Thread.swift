@@ -68,8 +68,25 @@ public final class Thread: Sendable {
     /// Minimizes the calling thread's timer slack, which is 50 µs by default.
     public static func keepTimersPrecise() { _ = a2_thread_set_precise_timers() }
 
-    /// Lowers the calling thread's priority, so that background work does not delay other threads. Best effort.
-    public static func giveWay() { if simulated == nil { _ = a2_thread_give_way() } }
+    /// Runs background work at a low priority, so that it does not delay other threads, and waits for it. The work gets a
+    /// thread of its own, because only a privileged thread can raise its priority again. Best effort.
+    public static func givingWay<Failure>(name: String, _ work: () throws(Failure) -> Void) throws(Failure) {
+        var result = Result<Void, Failure>.success(())
+        runAtLowPriority(name: name) { result = Result(catching: work) }
+        try result.get()
+    }
+
+    private static func runAtLowPriority(name: String, _ work: () -> Void) {
+        guard simulated == nil else { return work() }
+        withoutActuallyEscaping(work) { escapable in
+            nonisolated(unsafe) let shared = escapable
+            let thread = try? start(name: name) {
+                _ = a2_thread_give_way()
+                shared()
+            }
+            if let thread { thread.join() } else { shared() }
+        }
+    }
 
     /// Yields the core. Calling this before taking a contended lock makes preemption while holding it less likely.
     public static func yield() {

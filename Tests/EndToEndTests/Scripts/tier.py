@@ -175,7 +175,7 @@ def sequential_reads():
     def read_bytes():
         return int(dict(line.split(": ") for line in open(f"/proc/{node.process.pid}/io"))["read_bytes"])
     before = read_bytes()
-    # The snapshot thread has a low priority, so the other tests leave it little time.
+    # The other tests may leave the snapshot little time.
     assert Client(node.port, timeout_seconds=600)("SAVE") == b"OK"
     assert read_bytes() - before < 2 * figure(node, "bytes"), (read_bytes() - before, figure(node, "bytes"))
     assert node.call("FLUSHALL") == b"OK" and node.call("SETRANGE huge 9000000 x") == 9000001

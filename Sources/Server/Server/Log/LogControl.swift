@@ -281,6 +281,8 @@ final class SnapshotRequests: Sendable {
         var isEnding = false
         /// The thread has taken a request and has not asked for the next.
         var isTaken = false
+        /// A client waits for the request that the thread has taken.
+        var isTakenForClient = false
         var isCancelled = false
     }
 
@@ -305,6 +307,9 @@ final class SnapshotRequests: Sendable {
 
     var isEnding: Bool { wanted.withLock { $0.isEnding } }
 
+    /// Whether a client waits for the snapshot in progress, or for the next one.
+    var isAwaited: Bool { wanted.withLock { $0.isTakenForClient || !$0.replies.isEmpty } }
+
     /// Whether the snapshot in progress is to be abandoned.
     var isCancelled: Bool { wanted.withLock { $0.isEnding || $0.isCancelled } }
 
@@ -325,6 +330,7 @@ final class SnapshotRequests: Sendable {
         return wanted.withLock { wanted in
             let taken = (isWanted: wanted.isWanted, replies: wanted.replies)
             wanted.isTaken = wanted.isWanted
+            wanted.isTakenForClient = !wanted.replies.isEmpty
             wanted.isWanted = false
             wanted.isCancelled = false
             wanted.replies = []

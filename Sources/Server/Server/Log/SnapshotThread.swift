@@ -2,6 +2,8 @@
 ///
 /// Recovery replays the log from where the snapshot began, so writes need not pause. A snapshot is committed once the
 /// log is durable up to its end; until then it may hold writes that a crash would remove from the log.
+///
+/// A snapshot gives way to the other threads until it is urgent: a client waits for it, or the log has grown too far.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -20,8 +22,10 @@ final class SnapshotThread {
     private let poller: Poller
     private var scrubs = ScrubSchedule()
     private var nextYieldNanoseconds: Int64 = 0
-    /// The log position from which the running snapshot no longer yields, because the log grows until it ends.
+    /// The log position from which the running snapshot is urgent, because the log grows until it ends.
     private var hurryPosition = UInt64.max
+
+    private static var backgroundName: String { "a2-background" }
 
     init(_ shared: ProcessState, _ log: LogControl, _ store: Store) throws(SystemError) {
         self.shared = shared
@@ -39,7 +43,6 @@ final class SnapshotThread {
 
     /// Runs until a stop is requested.
     func run() {
-        Thread.giveWay()
         while !log.snapshots.isEnding {
             let request = log.snapshots.take()
             if request.isWanted {
@@ -78,10 +81,12 @@ final class SnapshotThread {
         var damage: String?
         do {
             let durable = log.durableEnd.load(ordering: .acquiring)
-            try store.scrub(snapshotCount: shared.node.settings.integer(.snapshotKeep), durable: durable) {
-                // At most 250 MB a second.
-                _ = poller.wait(timeoutMilliseconds: 4)
-                return !log.snapshots.isEnding
+            try Thread.givingWay(name: Self.backgroundName) { () throws(StorageError) in
+                try store.scrub(snapshotCount: shared.node.settings.integer(.snapshotKeep), durable: durable) {
+                    // At most 250 MB a second.
+                    _ = poller.wait(timeoutMilliseconds: 4)
+                    return !log.snapshots.isEnding
+                }
             }
         } catch { if error.isUnreadable { damage = error.withoutAdvice } }
         shared.node.persistence.withLock { [damage] in $0.damage = damage }
@@ -116,12 +121,12 @@ final class SnapshotThread {
         store.reportKept(to: shared.node)
     }
 
+    private var isLate: Bool { log.endPosition.load(ordering: .relaxed) >= hurryPosition }
+
     /// On busy cores a yield costs milliseconds. With one for each slice, a snapshot of nothing took more than ten seconds.
     /// So yields take at most a fifth of the time.
     private func yieldIfDue() {
-        guard SystemClock.monotonicNanoseconds >= nextYieldNanoseconds,
-            log.endPosition.load(ordering: .relaxed) < hurryPosition
-        else { return }
+        guard SystemClock.monotonicNanoseconds >= nextYieldNanoseconds, !isLate else { return }
         let start = SystemClock.monotonicNanoseconds
         Thread.yield()
         let end = SystemClock.monotonicNanoseconds
@@ -190,8 +195,7 @@ final class SnapshotThread {
         var writer = try store.beginSnapshot(
             number, start: start, databases: shared.node.databaseCount, replica: origin.replica, now)
         if settings.flag(.snapshotCompression) { writer.enableCompression() }
-        for partition in 0..<Slots.partitionCount {
-            if log.snapshots.isCancelled { return nil }
+        let isWhole = try forEachPartition { (partition) throws(StorageError) in
             yieldIfDue()
             try walk.write(partition) { (bytes, isSlice) throws(StorageError) in
                 if isSlice { try? digest.add(slice: bytes, databases: shared.node.databaseCount) }
@@ -203,6 +207,7 @@ final class SnapshotThread {
             try writer.end(partition: partition)
             probe("a snapshot has written a partition")
         }
+        guard isWhole else { return nil }
         if walk.isOutdated(origin) { return try write(now) }
         guard let end = waitForDisk() else { return nil }
         let byteCount = try writer.finish(
@@ -219,6 +224,22 @@ final class SnapshotThread {
         postponeNext()
         log.mailbox.post(.servePeersFrom(store.kept.logStart(ofNewest: settings.integer(.snapshotKeep))))
         return facts
+    }
+
+    /// Runs `write` at a low priority until the snapshot is urgent. Returns false if the snapshot is cancelled.
+    private func forEachPartition(_ write: (Int) throws(StorageError) -> Void) throws(StorageError) -> Bool {
+        var next = 0
+        try Thread.givingWay(name: Self.backgroundName) { () throws(StorageError) in
+            while next < Slots.partitionCount, !log.snapshots.isCancelled, !isLate, !log.snapshots.isAwaited {
+                try write(next)
+                next += 1
+            }
+        }
+        for partition in next..<Slots.partitionCount {
+            if log.snapshots.isCancelled { return false }
+            try write(partition)
+        }
+        return true
     }
 
     /// Waits until every write that the snapshot may have seen is durable. Returns the log's durable position, or nil
