@@ -93,6 +93,18 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("The shipped log includes a write of megabytes, and what follows it") func largeWrite() {
+        simulate(single) { cluster in
+            cluster.ask(cluster[1], "CONFIG SET snapshot-after-bytes 1gb")
+            cluster.scheduleBackups()
+            _ = cluster.ask(
+                cluster[1], [["SET", "large", String(repeating: "v", count: 2_500_000)], ["SET", "k", "after"]])
+            let time = cluster.moment()
+            cluster.awaitBackup()
+            cluster.expectRestore("--until \(time)", "EXISTS large k", gives: "2")
+        }
+    }
+
     @Test("A dropped keyspace is kept until it is shipped, or leaves a gap", arguments: [false, true])
     func droppedKeyspace(isCrowded: Bool) {
         var layout = Layout(regions: [1], hasKeyspace: true, options: quick)

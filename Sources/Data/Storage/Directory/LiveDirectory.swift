@@ -46,6 +46,9 @@ public struct LiveDirectory {
     /// Between this node's clock, which dates a keyspace's snapshot, and the owner's, which dates the entries.
     public static let skewMillisecondsMax: Int64 = 120_000
 
+    /// How much of a log is in memory at once while its end is sought.
+    private static var pieceBytes: Int { 1 << 20 }
+
     /// With the default time, the copy has only what a restart would need. A backup also follows retired folders.
     public init(_ path: String, sinceUnixMilliseconds: Int64 = .max, isForBackup: Bool = false) {
         root = path + "/"
@@ -260,8 +263,26 @@ public struct LiveDirectory {
             }
             let needed = LogBatchHeader.byteCount + (next?.length ?? 0)
             if end + needed <= before + wanted { return end }
-            wanted = max(needed, 1 << 20)
+            wanted = Self.pieceBytes
+            guard let next, needed > wanted else { continue }
+            guard try contentChecksum(ofBatchAt: end, next, in: path) == next.contentCRC else { return end }
+            end += needed
         }
+    }
+
+    /// A batch is as large as its largest write, so it is read in pieces. Nil if the file ends first.
+    private func contentChecksum(ofBatchAt offset: Int, _ header: LogBatchHeader, in path: String)
+        throws(StorageError) -> UInt32?
+    {
+        let content = offset + LogBatchHeader.byteCount..<offset + LogBatchHeader.byteCount + header.length
+        var crc: UInt32 = 0
+        for start in stride(from: content.lowerBound, to: content.upperBound, by: Self.pieceBytes) {
+            let range = start..<min(start + Self.pieceBytes, content.upperBound)
+            let piece = try read(path, range)
+            guard piece.count == range.count else { return nil }
+            crc = piece.withView { checksum($0, continuing: crc) }
+        }
+        return crc
     }
 
     private static func segment(_ number: UInt64, in folder: String) -> String {
