@@ -103,6 +103,8 @@ import Testing
     @Test("Where sharing between threads is promised, not proven") func uncheckedSharing() {
         let exemptions = Exemptions([
             "Sources/Support/OS/CrashHandler.swift": "set before the handler is installed, which can take no lock",
+            "Sources/Support/OS/Thread.swift": "the caller waits until the other thread has ended",
+            "Sources/Node/NodeState/MemoryGrant.swift": "the node outlives each of its commands",
             "Sources/Protocols/RDB/Crc64.swift": "a table that is complete before any thread reads it",
             "Sources/Server/Server/Process/WorkerPool.swift":
                 "a wake-up hands the work over, and another hands it back",

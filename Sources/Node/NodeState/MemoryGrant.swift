@@ -2,8 +2,10 @@
 ///
 /// Measuring the process is too slow for work that allocates hundreds of megabytes in a moment. Such work asks first, in
 /// steps if it does not know its size, and fails with OOM if the memory is not free. A command's grant is in its
-/// `ExecutionContext`. This class is for work that lasts longer, and returns the memory when it is destroyed.
+/// `ExecutionContext`; see `CommandGrant`. This class is for work that lasts longer, and returns the memory when it is
+/// destroyed.
 import A2Base
+import A2Keyspace
 
 public final class MemoryGrant {
     public enum Purpose: Sendable {
@@ -29,6 +31,33 @@ public final class MemoryGrant {
     }
 
     public func end() { node.memory.endGrant(held: &heldBytes) }
+}
+
+/// The grant of the running command. The executor returns it after the commit.
+public struct CommandGrant {
+    private unowned(unsafe) let node: Node
+    private let context: UnsafeMutablePointer<ExecutionContext>
+    private let purpose: MemoryGrant.Purpose
+
+    public init(on node: Node, _ context: UnsafeMutablePointer<ExecutionContext>, for purpose: MemoryGrant.Purpose) {
+        self.node = node
+        self.context = context
+        self.purpose = purpose
+    }
+
+    @inline(__always)
+    public func grow(to bytes: Int) throws(CommandError) {
+        if bytes > MemoryGrant.ungrantedBytesMax { try askBudget(for: bytes) }
+    }
+
+    @inline(never)
+    private func askBudget(for bytes: Int) throws(CommandError) {
+        var heldBytes = context.pointee.grantedBytes
+        guard node.memory.grant(bytes, held: &heldBytes, for: purpose) else {
+            throw .lacksMemory(neededBytes: bytes, freeBytes: heldBytes + node.memory.grantableBytes(for: purpose))
+        }
+        context.pointee.grantedBytes = heldBytes
+    }
 }
 
 extension CommandError {

@@ -50,6 +50,59 @@ import Testing
         #expect(harness.node.memory.grantedBytes == 0)
     }
 
+    /// Takes all memory that a command could get, including what is set aside for removals.
+    private func withoutMemory(on harness: NodeHarness, _ body: () -> Void) {
+        var heldBytes = 0
+        let freeBytes = harness.node.memory.grantableBytes(for: .removal)
+        let isGranted = harness.node.memory.grant(freeBytes, held: &heldBytes, for: .removal)
+        #expect(isGranted)
+        body()
+        harness.node.memory.endGrant(held: &heldBytes)
+    }
+
+    @Test("A path that matches very many values needs a grant, and changes nothing without one") func documents() {
+        let harness = node()
+        let text = "[" + Array(repeating: "7", count: 10_000).joined(separator: ",") + "]"
+        #expect(harness("JSON.SET", "doc", "$", text) == "+OK")
+        withoutMemory(on: harness) {
+            for line in [
+                "JSON.SET doc $[*] 1", "JSON.MERGE doc $[*] 1", "JSON.MSET new $ 1 doc $[*] 1", "JSON.DEL doc $[*]",
+                "JSON.NUMINCRBY doc $[*] 1", "JSON.ARRTRIM doc $ 0 0",
+            ] {
+                #expect(harness.line(line).hasPrefix("-OOM"), "\(line)")
+            }
+            #expect(harness("JSON.SET", "doc", "$[0]", "7") == "+OK")
+        }
+        #expect(harness.text("JSON.GET", "doc") == text)
+        #expect(harness("EXISTS", "new") == ":0")
+        #expect(harness("JSON.DEL", "doc", "$[*]") == ":10000")
+        #expect(harness.node.memory.grantedBytes == 0)
+    }
+
+    @Test("So does a command on very many entries of a stream") func streams() {
+        let harness = node()
+        let ids = (1...40_000).map { "\($0)-1" }
+        for id in ids { _ = harness("XADD", "s", id, "f", "v") }
+        #expect(harness.line("XGROUP CREATE s group 0") == "+OK")
+        for _ in 0..<30 { _ = harness.line("XREADGROUP GROUP group worker COUNT 1000 STREAMS s >") }
+        let some = Array(ids.prefix(8000))
+        withoutMemory(on: harness) {
+            for line in [
+                "XRANGE s - +", "XREAD STREAMS s 0", "XTRIM s MAXLEN 0", "XADD s MAXLEN 0 * f v", "DUMP s",
+                "XGROUP DESTROY s group", "XGROUP DELCONSUMER s group worker",
+            ] {
+                #expect(harness.line(line).hasPrefix("-OOM"), "\(line)")
+            }
+            for head in [["XDEL", "s"], ["XCLAIM", "s", "group", "other", "0"], ["XDELEX", "s", "IDS", "8000"]] {
+                #expect(harness(head + some).hasPrefix("-OOM"), "\(head[0])")
+            }
+            #expect(harness.line("XTRIM s MAXLEN 39000") == ":1000")
+        }
+        #expect(harness.line("XGROUP DELCONSUMER s group worker") == ":30000")
+        #expect(harness("XLEN", "s") == ":39000")
+        #expect(harness.node.memory.grantedBytes == 0)
+    }
+
     @Test("The table of CLIENT TRACKING invalidates keys before it passes its share") func tracking() {
         let harness = node()
         #expect(harness("CLIENT", "TRACKING", "ON") == "+OK")

@@ -208,12 +208,10 @@ public struct GroupHandle {
         if known == nil { stream.cells.notify("xgroup-createconsumer") }
     }
 
-    /// Returns the consumer's number of pending entries; nil if there was no such consumer.
-    public func remove(consumer: [UInt8]) -> Int? {
-        guard let pending = consumers.first(where: { $0.name == consumer })?.pending else { return nil }
+    /// `pending` is what `consumers` lists for it.
+    public func remove(consumer: [UInt8], pending: [StreamID]) {
         for id in pending { acknowledge(id) }
         StreamName.consumer.prefix(name, then: consumer).withView { _ = stream.removeCell($0) }
-        return pending.count
     }
 }
 

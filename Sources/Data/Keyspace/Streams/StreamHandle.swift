@@ -115,9 +115,9 @@ public struct StreamHandle {
         return start..<place(of: behind, lane: last.lane)
     }
 
-    public func count(of ids: ClosedRange<StreamID>) -> Int {
+    public func count(of ids: ClosedRange<StreamID>, limitInEachLane limit: Int = .max) -> Int {
         var count = 0
-        forEachLane { count += narrow($1, to: ids, $0).count }
+        forEachLane { count += min(narrow($1, to: ids, $0).count, limit) }
         return count
     }
 

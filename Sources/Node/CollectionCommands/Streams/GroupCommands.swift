@@ -42,9 +42,15 @@ let groupCommands: [Command] = [
                 conflict:
                     "a consumer that reads concurrently in another region survives, with the entries delivered there"
             ) { (call) throws(CommandError) in
-                let pending = try call.namedGroup().remove(consumer: call.arguments[4].array)
-                if pending != nil { call.notify(.stream, "xgroup-delconsumer", at: 2) }
-                call.reply.integer(pending ?? 0)
+                let group = try call.namedGroup()
+                let name = call.arguments[4].array
+                guard let pending = group.consumers.first(where: { $0.name == name })?.pending else {
+                    return call.reply.integer(0)
+                }
+                try call.requireMemory(toRemove: pending.count, from: group.stream.cells)
+                group.remove(consumer: name, pending: pending)
+                call.notify(.stream, "xgroup-delconsumer", at: 2)
+                call.reply.integer(pending.count)
             },
             streamRow(
                 "DESTROY", arity: 4, flags: [.write], key: .one("RW DELETE", at: 2), arguments: "key group",
@@ -54,7 +60,8 @@ let groupCommands: [Command] = [
                     "wins over concurrent reads and CREATE; a concurrent SETID, or a concurrent DESTROY followed by CREATE, keeps the group"
             ) { (call) throws(CommandError) in
                 guard let stream = try call.streamToChange(2) else { throw needsStream }
-                guard stream.group(call.arguments[3]) != nil else { return call.reply.integer(0) }
+                guard let group = stream.group(call.arguments[3]) else { return call.reply.integer(0) }
+                try call.requireMemory(toRemove: group.pendingCount + group.consumerCount, from: stream.cells)
                 stream.destroyGroup(call.arguments[3])
                 stream.cells.notify("xgroup-destroy")
                 call.reply.integer(1)

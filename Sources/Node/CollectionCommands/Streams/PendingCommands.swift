@@ -15,6 +15,7 @@ let pendingCommands: [Command] = [
         conflict: "wins over a concurrent claim; a delivery that has not reached this node yet stays pending"
     ) { (call) throws(CommandError) in
         guard let group = try call.streamToChange(1)?.group(call.arguments[2]) else { return call.reply.integer(0) }
+        try call.requireMemory(toRemove: call.arguments.count, from: group.stream.cells)
         call.reply.integer(try call.arguments.streamIDs(3..<call.arguments.count).count { group.acknowledge($0) })
     },
     streamRow(
@@ -126,22 +127,22 @@ private func pending(_ call: inout Invocation) throws(CommandError) {
     let high = try arguments.streamBound(first + 1, isStart: false)
     let consumer = first + 3 < arguments.count ? arguments[first + 3].array : nil
     let now = call.nowMilliseconds
-    var found: [(StreamID, StreamClaim)] = []
-    try call.group(of: call.stream(1)).forEachPending(from: low) { id, claim in
-        guard id <= high, found.count < limit else { return false }
-        if consumer == nil || claim.consumer == consumer && !claim.isReleased, claim.isIdle(for: idle, at: now) {
-            found.append((id, claim))
-        }
-        return true
-    }
-    call.reply.array(found.count)
-    for (id, claim) in found {
+    let group = try call.group(of: call.stream(1))
+    let length = call.reply.beginDeferredArray()
+    var count = 0
+    group.forEachPending(from: low) { id, claim in
+        guard id <= high, count < limit else { return false }
+        guard consumer == nil || claim.consumer == consumer && !claim.isReleased, claim.isIdle(for: idle, at: now)
+        else { return true }
+        count += 1
         call.reply.array(4)
         call.reply.id(id)
         call.reply.bulk(bytes: claim.consumer)
         call.reply.integer(claim.shownIdleMilliseconds(at: now))
         call.reply.integer(claim.deliveries)
+        return true
     }
+    call.reply.endDeferred(length, count: count)
 }
 
 private func summarize(_ group: GroupHandle, _ reply: inout ReplyWriter) {
@@ -194,6 +195,7 @@ private func claim(_ call: inout Invocation) throws(CommandError) {
         index += word == "force" || word == "justid" ? 1 : 2
     }
     try call.requireMemory(valueBytes: ids.count * call.claimNameBytes)
+    try call.requireMemory(toChangeEntries: ids.count)
     if last > group.progress.lastDelivered(group.start) {
         group.stream.startGroup(call.arguments[2], at: last, entriesRead: -1)
     }
@@ -320,6 +322,7 @@ private func release(_ call: inout Invocation) throws(CommandError) {
     let group = try call.group(of: call.streamToChange(1))
     let request = try ReleaseRequest(call.arguments)
     try call.requireMemory(valueBytes: request.ids.count * call.arguments[2].count)
+    try call.requireMemory(toChangeEntries: request.ids.count)
     var count = 0
     for id in request.ids {
         let former = group.claim(on: id)

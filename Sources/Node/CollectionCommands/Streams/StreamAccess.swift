@@ -78,6 +78,14 @@ extension Invocation {
         try collection(index, .stream).map(StreamHandle.init)
     }
 
+    /// For `StreamHandle.entries`, which lists up to `limit` entries of each node that has added some.
+    func requireMemory(toList ids: ClosedRange<StreamID>, of stream: StreamHandle, limit: Int) throws(CommandError) {
+        guard limit > 1000, stream.cells.count > Self.ungrantedArgumentsMax else { return }
+        let count = stream.count(of: ids, limitInEachLane: limit)
+        // Only the entries of less than a kilobyte are copied, and only once.
+        try requireMemory(toList: count, bytes: min(stream.cells.footprintBytes(ofElements: count), count << 10) / 2)
+    }
+
     /// Group and consumer names are stored in cells, which must stay within the size that every node accepts.
     func checkNames(_ indices: Range<Int>) throws(CommandError) {
         for index in indices where !Limits.admitsValue(bytes: 2 * arguments[index].count + 64) { throw .stringTooLong }

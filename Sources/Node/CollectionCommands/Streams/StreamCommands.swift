@@ -75,7 +75,9 @@ let streamCommands: [Command] = [
         complexity: "O(log N) per entry dropped, for a stream of N entries.", conflict: removal
     ) { (call) throws(CommandError) in
         let trim = try StreamTrim(call.arguments, isOfAdd: false)
-        call.reply.integer(try call.streamToChange(1).map { trim.apply(to: $0, call.node) } ?? 0)
+        guard let stream = try call.streamToChange(1) else { return call.reply.integer(0) }
+        try trim.requireMemory(toTrim: stream, call)
+        call.reply.integer(trim.apply(to: stream, call.node))
     },
     streamRow(
         "XSETID", arity: -3, flags: [.write, .denyOutOfMemory, .fast], key: .one("RW UPDATE"),
@@ -145,6 +147,7 @@ private func add(_ call: inout Invocation) throws(CommandError) {
     let arguments = call.arguments
     let id = try options.wanted.id(above: tip.id, in: stream)
     let mayTrim = options.mayTrim(afterAddingTo: stream)
+    if mayTrim { try options.requireMemory(toTrim: stream, call) }
     stream.add(id, writesMore: mayTrim || names != nil) { value in
         value.reserve(bytes + 16)
         StreamEntry.begin(number: tip.ownNumber &+ 1, partCount: parts.count, in: &value)
@@ -170,12 +173,15 @@ private func range(_ call: inout Invocation, reversed: Bool) throws(CommandError
     }
     guard let stream = try call.stream(1) else { return call.reply.array(0) }
     if limit == 0 { return call.reply.nullArray() }
-    call.reply.entries(low > high ? [] : stream.entries(low...high, limit: limit, reversed: reversed))
+    if low > high { return call.reply.array(0) }
+    try call.requireMemory(toList: low...high, of: stream, limit: limit)
+    call.reply.entries(stream.entries(low...high, limit: limit, reversed: reversed))
 }
 
 @Sendable
 private func delete(_ call: inout Invocation) throws(CommandError) {
     guard let stream = try call.streamToChange(1) else { return call.reply.integer(0) }
+    try call.requireMemory(toChangeEntries: call.arguments.count)
     let found = Set(try call.arguments.streamIDs(2..<call.arguments.count)).sorted().flatMap { stream.entries($0...$0) }
     stream.remove(found, areDeleted: true)
     if !found.isEmpty { stream.cells.notify("xdel") }
@@ -205,6 +211,7 @@ private func deleteByPolicy(_ call: inout Invocation, acknowledges: Bool) throws
     }
     guard let places else { throw .fixed("ERR IDS option is required") }
     let ids = try call.arguments.streamIDs(places)
+    try call.requireMemory(toChangeEntries: ids.count)
     let groups = stream?.groups ?? []
     let length = stream?.length
     call.reply.array(ids.count)

@@ -152,6 +152,9 @@ private func read(_ call: inout Invocation) throws(CommandError) {
             sources.append((stream, after, false))
         }
     }
+    for case (let stream?, let after, _) in sources where call.serving == nil {
+        try call.requireMemory(toList: after...StreamID.max, of: stream, limit: request.limit)
+    }
     var reply = StreamsReply(request)
     for case (let stream?, let after, let wantsLast) in sources {
         guard let from = after.next else { continue }

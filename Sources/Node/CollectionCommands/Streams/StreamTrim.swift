@@ -107,18 +107,29 @@ struct StreamTrim {
         if case .length(let length) = bound { stream.length >= length } else { bound != nil }
     }
 
-    /// Returns how many entries it has removed.
-    func apply(to stream: StreamHandle, _ node: Node) -> Int {
+    /// Call before the command writes anything.
+    func requireMemory(toTrim stream: StreamHandle, _ call: borrowing Invocation) throws(CommandError) {
+        guard stream.cells.count > Invocation.ungrantedArgumentsMax else { return }
+        try call.requireMemory(toChangeEntries: excess(of: stream, call.node).count)
+    }
+
+    private func excess(of stream: StreamHandle, _ node: Node) -> (count: Int, ids: ClosedRange<StreamID>) {
         var ids = StreamID.zero...StreamID.max
-        var excess = 0
+        var count = 0
         switch bound {
-        case nil: return 0
-        case .length(let length): excess = stream.length - length
+        case nil: break
+        case .length(let length): count = stream.length - length
         case .lowest(let id):
             ids = .zero...(id.previous ?? .zero)
-            excess = stream.count(of: ids)
+            count = stream.count(of: ids)
         }
-        if isApproximate, excess > 0 { excess = wholeNodes(excess, of: stream, node) }
+        return (isApproximate && count > 0 ? wholeNodes(count, of: stream, node) : count, ids)
+    }
+
+    /// Returns how many entries it has removed.
+    func apply(to stream: StreamHandle, _ node: Node) -> Int {
+        let (excess, allIDs) = self.excess(of: stream, node)
+        var ids = allIDs
         var removed = 0
         let groups = policy == nil ? [] : stream.groups
         // ACKED skips entries that a group still needs.

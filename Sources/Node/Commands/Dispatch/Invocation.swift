@@ -90,9 +90,9 @@ public struct Invocation: ~Copyable {
 
     var hasPreparedStore: Bool { context.pointee.preparedStore != nil }
 
-    var grantedBytes: Int {
-        get { context.pointee.grantedBytes }
-        nonmutating set { context.pointee.grantedBytes = newValue }
+    /// Nil for a command that the primary has run already, because a refusal would end the replication.
+    func grant(for purpose: MemoryGrant.Purpose) -> CommandGrant? {
+        replaysPrimary ? nil : CommandGrant(on: node, context, for: purpose)
     }
 
     public var accessClock: AccessClock {

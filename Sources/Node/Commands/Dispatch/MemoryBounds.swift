@@ -11,6 +11,10 @@ extension Invocation {
     private static var bytesPerWrittenElement: Int { 192 }
     /// The same for an element that is copied to an array of its own, to be sorted.
     private static var bytesPerListedElement: Int { 128 }
+    /// The same for an entry of a stream that is listed, and then changed with a record for each of its cells.
+    private static var bytesPerChangedEntry: Int { 640 }
+    /// The same for a key that a blocked client waits for.
+    private static var bytesPerAwaitedKey: Int { 512 }
     /// A command with fewer arguments needs no grant for them.
     @inline(__always) public static var ungrantedArgumentsMax: Int { 8192 }
 
@@ -20,18 +24,15 @@ extension Invocation {
     /// Raises the command's grant to `bytes`.
     @inline(__always)
     public func requireGrant(bytes: Int, for purpose: MemoryGrant.Purpose = .work) throws(CommandError) {
-        if bytes > MemoryGrant.ungrantedBytesMax { try growGrant(to: bytes, for: purpose) }
+        if bytes > MemoryGrant.ungrantedBytesMax { try grant(for: purpose)?.grow(to: bytes) }
     }
 
-    @inline(never)
-    private func growGrant(to bytes: Int, for purpose: MemoryGrant.Purpose) throws(CommandError) {
-        // The primary has run the command already, and a refusal would end the replication.
-        if replaysPrimary { return }
-        var heldBytes = grantedBytes
-        guard node.memory.grant(bytes, held: &heldBytes, for: purpose) else {
-            throw .lacksMemory(neededBytes: bytes, freeBytes: heldBytes + node.memory.grantableBytes(for: purpose))
-        }
-        grantedBytes = heldBytes
+    /// For code that learns in steps how much it needs.
+    public var grant: CommandGrant? { grant(for: purpose) }
+
+    private var purpose: MemoryGrant.Purpose {
+        let flags = command.pointee.flags
+        return flags.contains(.write) && !flags.contains(.denyOutOfMemory) ? .removal : .work
     }
 
     /// To be called before a value grows by more than its arguments. A peer has it in a message, a frame and its key.
@@ -72,10 +73,18 @@ extension Invocation {
     public func requireMemoryForArguments() throws(CommandError) {
         let flags = command.pointee.flags
         let bytesPerArgument =
-            flags.contains(.denyOutOfMemory) ? 2 * Self.bytesPerWrittenElement : Self.bytesPerListedElement
+            flags.contains(.blocking)
+            ? Self.bytesPerAwaitedKey
+            : flags.contains(.denyOutOfMemory) ? 2 * Self.bytesPerWrittenElement : Self.bytesPerListedElement
         try requireGrant(
             bytes: arguments.count * bytesPerArgument + (flags.contains(.write) ? 2 * arguments.totalBytes : 0),
-            for: flags.contains(.write) && !flags.contains(.denyOutOfMemory) ? .removal : .work)
+            for: purpose)
+    }
+
+    /// For entries of a stream that are removed, claimed or released, and with them their pending entries.
+    @inline(__always)
+    public func requireMemory(toChangeEntries count: Int) throws(CommandError) {
+        if count > 64 { try requireGrant(bytes: count * Self.bytesPerChangedEntry, for: purpose) }
     }
 
     /// How many of `wanted` pending entries this command may write. Each stores its group and consumer names.

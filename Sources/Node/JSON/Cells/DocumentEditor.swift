@@ -21,6 +21,9 @@ public struct DocumentEditor {
     let document: CollectionHandle
     private let bytesMax: Int
     private let refusal: CommandError
+    private let grant: CommandGrant?
+    /// The number of nodes that the command's path has matched. They stay in memory until the commit.
+    public var matchCount = 0
     private var changes: [Change] = []
     /// The nodes that the changes remove or replace.
     private var dropped = Set<NodeName>()
@@ -31,8 +34,16 @@ public struct DocumentEditor {
     /// The memory of an edit apart from its name and value.
     static var cellBytes: Int { 128 }
 
+    /// All the memory that the command takes until its frame is written. A change is in this editor, in the draft and
+    /// in the frame.
+    public var workingBytes: Int { matchCount * PathEvaluator.nodeBytes + changes.count * 256 + 3 * writtenBytes }
+
     /// `refusal` is thrown if the changes would take more memory than `bytesMax`.
-    public init(_ document: CollectionHandle, bytesMax: Int = .max, refusal: CommandError = .outOfMemory) {
+    public init(
+        _ document: CollectionHandle, bytesMax: Int = .max, refusal: CommandError = .outOfMemory,
+        grant: CommandGrant? = nil
+    ) {
+        self.grant = grant
         self.document = document
         self.bytesMax = bytesMax
         self.refusal = refusal
@@ -60,6 +71,12 @@ public struct DocumentEditor {
     mutating func reserve(bytes: Int) throws(CommandError) {
         writtenBytes += bytes
         guard writtenBytes <= bytesMax else { throw refusal }
+        try grant?.grow(to: workingBytes)
+    }
+
+    private mutating func noteRemoval(ofCell name: [UInt8]) throws(CommandError) {
+        changes.append(.removal(name: name))
+        try grant?.grow(to: workingBytes)
     }
 
     func requireDepth(_ depth: Int) throws(CommandError) {
@@ -69,11 +86,11 @@ public struct DocumentEditor {
     // MARK: removing
 
     /// Removes these cells, and the edits of the values in them.
-    private mutating func removeCells(_ places: CellPlaces) {
+    private mutating func removeCells(_ places: CellPlaces) throws(CommandError) {
         var pending = [places]
         while let places = pending.popLast() {
             for place in places {
-                changes.append(.removal(name: root.cells.name(at: place)))
+                try noteRemoval(ofCell: root.cells.name(at: place))
                 if let id = root.cells.valueID(at: place) { pending.append(edits(ofValue: id)) }
             }
         }
@@ -83,21 +100,21 @@ public struct DocumentEditor {
         root.cells.places(from: NodeName(valueID: id), upTo: NodeName.offsetMax)
     }
 
-    private mutating func drop(_ node: DocumentNode) {
+    private mutating func drop(_ node: DocumentNode) throws(CommandError) {
         dropped.insert(node.name)
         droppedBytes += node.packed.bytes.count
-        removeCells(node.edits)
+        try removeCells(node.edits)
     }
 
     /// Removes a member or an element.
     public mutating func remove(_ node: DocumentNode) throws(CommandError) {
         guard let parent = node.parent else { return }
-        drop(node)
-        if let cell = node.place.cell { changes.append(.removal(name: node.cells.name(at: cell))) }
+        try drop(node)
+        if let cell = node.place.cell { try noteRemoval(ofCell: node.cells.name(at: cell)) }
         if let index = node.place.packedIndex {
             try note(.mark(name: NodeName.withIndex(index) { parent.name.name(of: .gone, $0) }))
         } else if parent.packed.kind == .array {
-            changes.append(.removal(name: node.position.withView { parent.name.name(of: .element, $0) }))
+            try noteRemoval(ofCell: node.position.withView { parent.name.name(of: .element, $0) })
         }
     }
 
@@ -105,7 +122,7 @@ public struct DocumentEditor {
     public mutating func clear(_ container: DocumentNode) throws(CommandError) {
         dropped.insert(container.name)
         droppedBytes += container.packed.bytes.count
-        removeCells(container.edits)
+        try removeCells(container.edits)
         if container.packed.count > 0 { try note(.mark(name: container.name.name(of: .cleared))) }
     }
 
@@ -123,7 +140,7 @@ public struct DocumentEditor {
             try replaceRoot(with: value, salt: salt)
             return ValueType.rootCellName.array
         }
-        drop(node)
+        try drop(node)
         let isMember = parent.packed.kind == .object
         let name =
             isMember
@@ -138,7 +155,7 @@ public struct DocumentEditor {
         throws(CommandError)
     {
         // An equal value may have been here before, and have left edits that were concurrent with its removal.
-        if let salt { removeCells(edits(ofValue: NodeName(cellName: name, salt: salt).valueID)) }
+        if let salt { try removeCells(edits(ofValue: NodeName(cellName: name, salt: salt).valueID)) }
         try note(
             .value(name: name, salt: salt, order: order, packed: value.packed), bytes: name.count + value.packed.count)
     }
@@ -146,7 +163,7 @@ public struct DocumentEditor {
     mutating func replaceRoot(with value: ParsedValue, salt: UInt64?) throws(CommandError) {
         dropped.insert(root.name)
         for place in 0..<root.cells.count where !root.cells.isRoot(place) {
-            changes.append(.removal(name: root.cells.name(at: place)))
+            try noteRemoval(ofCell: root.cells.name(at: place))
         }
         let change = Change.value(name: ValueType.rootCellName.array, salt: salt, order: [], packed: value.packed)
         try note(change, bytes: value.packed.count)
@@ -229,7 +246,12 @@ public struct DocumentEditor {
     public func commit() {
         // Without peers no concurrent edit needs the names of nodes, so the edits can become part of the root.
         let weight = 2 * (root.cells.count * Self.cellBytes + writtenBytes + droppedBytes)
-        let folds = document.key.isStandalone && hasChanges && weight >= root.packed.bytes.count
+        var folds = document.key.isStandalone && hasChanges && weight >= root.packed.bytes.count
+        if folds, !replacesRoot {
+            // Without memory for the copies of the document, a later command folds it.
+            let bytes = workingBytes + 4 * root.packed.bytes.count + 2 * root.cells.count * Self.cellBytes
+            do { try grant?.grow(to: bytes) } catch { folds = false }
+        }
         if folds, !replacesRoot { document.key.openDraft() }
         for index in document.batch(changes.indices) { apply(changes[index]) }
         guard folds, document.count > 1 else { return }

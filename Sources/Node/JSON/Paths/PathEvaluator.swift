@@ -9,6 +9,7 @@ public struct PathEvaluator {
 
     private let root: DocumentNode
     private let memory: RequestMemory
+    private let grant: CommandGrant?
     /// For all paths that this evaluator is given. A step visits one node.
     private var stepsLeft = Self.stepsMin
     private var hasMeasuredDocument = false
@@ -22,13 +23,14 @@ public struct PathEvaluator {
     private static var briefSteps: Int { workLimit(1 << 12, small: 4) }
     private static var stepsPerByte: Int { 4 }
     private static var stepsMax: Int { 1 << 23 }
-    private static var nodeBytes: Int { 256 }
+    static var nodeBytes: Int { 256 }
     /// Skipping or comparing packed bytes is much cheaper than visiting a node.
     private static var childrenPerStep: Int { 16 }
     private static var bytesPerStep: Int { 64 }
 
     /// Without `mayTakeLong`, more than brief work ends with `CommandError.takesLong`.
-    public init(root: DocumentNode, memory: RequestMemory, mayTakeLong: Bool = true) {
+    public init(root: DocumentNode, memory: RequestMemory, grant: CommandGrant? = nil, mayTakeLong: Bool = true) {
+        self.grant = grant
         self.mayTakeLong = mayTakeLong
         self.root = root
         self.memory = memory
@@ -73,6 +75,7 @@ public struct PathEvaluator {
         keptCount += 1
         let bytes = keptCount * Self.nodeBytes
         if bytes > RequestMemory.bytesMin, bytes > memory.temporaryBytesMax { throw memory.refusal }
+        try grant?.grow(to: bytes)
     }
 
     private mutating func keep(_ node: DocumentNode?, in found: inout [DocumentNode]) throws(CommandError) {

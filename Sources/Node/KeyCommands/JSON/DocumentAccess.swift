@@ -53,9 +53,10 @@ extension Invocation {
     }
 
     /// A command of one key evaluates its paths before it writes or replies, so it can begin again on another thread.
-    func evaluator(_ root: DocumentNode) -> PathEvaluator {
+    func evaluator(_ root: DocumentNode, isGranted: Bool = false) -> PathEvaluator {
         PathEvaluator(
-            root: root, memory: RequestMemory(node), mayTakeLong: mayTakeLong || !command.pointee.hasSingleKey)
+            root: root, memory: RequestMemory(node), grant: isGranted ? nil : grant,
+            mayTakeLong: mayTakeLong || !command.pointee.hasSingleKey)
     }
 
     func matches(of path: DocumentPath, in root: DocumentNode) throws(CommandError) -> [DocumentNode] {
@@ -68,11 +69,15 @@ extension Invocation {
         try key(index).readCollection(.json).document().map { DocumentNode($0) }
     }
 
-    /// Nil if the key is missing. With `isTrial` the key is left untouched, and the editor must not commit.
-    func editor(_ index: Int = 1, isTrial: Bool = false) throws(CommandError) -> DocumentEditor? {
+    /// Nil if the key is missing. With `isTrial` the key is left untouched, and the editor must not commit. With
+    /// `isGranted` the command has all its memory already.
+    func editor(_ index: Int = 1, isTrial: Bool = false, isGranted: Bool = false) throws(CommandError)
+        -> DocumentEditor?
+    {
         let access = isTrial ? key(index).peekCollection(.json) : key(index).changeCollection(.json)
         guard let document = try access.document() else { return nil }
-        return DocumentEditor(document, bytesMax: valueBytesMax, refusal: RequestMemory(node).refusal)
+        return DocumentEditor(
+            document, bytesMax: valueBytesMax, refusal: RequestMemory(node).refusal, grant: isGranted ? nil : grant)
     }
 
     func commit(_ editor: DocumentEditor, event: StaticString, at index: Int = 1) throws(CommandError) {
@@ -90,6 +95,7 @@ extension Invocation {
     ) throws(CommandError) -> [Result?] {
         guard var editor = try editor() else { throw .noDocument }
         let matches = try matches(of: path, in: editor.root)
+        editor.matchCount = matches.count
         var results: [Result?] = []
         var places: [DocumentNode.ID: Int] = [:]
         for match in matches {

@@ -73,28 +73,29 @@ private struct DocumentWrite {
         guard path.isRoot else { throw .fixed("ERR new objects must be created at the root") }
     }
 
-    /// Throws what `run` would throw, and writes nothing. Returns the memory that the write would take.
-    func trial(_ call: borrowing Invocation) throws(CommandError) -> Int {
+    /// Throws what `run` would throw, and writes nothing. Returns the memory that the write would keep, and all that
+    /// it would take meanwhile.
+    func trial(_ call: borrowing Invocation) throws(CommandError) -> (valueBytes: Int, workingBytes: Int) {
         guard var editor = try call.editor(keyIndex, isTrial: true) else {
             try requireRoot()
-            return value.packed.count
+            return (value.packed.count, 3 * value.packed.count)
         }
         var evaluator = call.evaluator(editor.root)
         _ = try edit(&editor, &evaluator)
         try call.requireShortName(at: keyIndex, writes: editor.cellCount)
-        return editor.writtenBytes
+        return (editor.writtenBytes, editor.workingBytes)
     }
 
     /// Returns whether the path and the condition allowed a write.
-    func run(_ call: borrowing Invocation, event: StaticString) throws(CommandError) -> Bool {
-        guard var editor = try call.editor(keyIndex) else {
+    func run(_ call: borrowing Invocation, event: StaticString, isGranted: Bool = false) throws(CommandError) -> Bool {
+        guard var editor = try call.editor(keyIndex, isGranted: isGranted) else {
             if condition == .ifPresent { return false }
             try requireRoot()
             try create(call)
             call.notify(.module, event, at: keyIndex)
             return true
         }
-        var evaluator = call.evaluator(editor.root)
+        var evaluator = call.evaluator(editor.root, isGranted: isGranted)
         guard try edit(&editor, &evaluator) else { return false }
         try call.commit(editor, event: event, at: keyIndex)
         return true
@@ -110,6 +111,7 @@ private struct DocumentWrite {
 
     private func edit(_ editor: inout DocumentEditor, _ evaluator: inout PathEvaluator) throws(CommandError) -> Bool {
         let matches = try evaluator.matches(of: path)
+        editor.matchCount = matches.count
         if !matches.isEmpty, condition != .ifAbsent {
             var seen = Set<DocumentNode.ID>()
             for match in matches
@@ -158,15 +160,19 @@ private func merge(_ call: inout Invocation) throws(CommandError) {
 private func setSeveral(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.count % 3 == 1 else { throw .wrongArity(call.commandName) }
     var writes: [DocumentWrite] = []
-    var bytes = 0
+    var valueBytes = 0
+    var workingBytes = 0
     for index in stride(from: 1, to: call.arguments.count, by: 3) {
         let write = try DocumentWrite(call, keyIndex: index)
-        bytes += try write.trial(call) + write.path.footprintBytes
-        try call.requireMemory(valueBytes: bytes)
+        let needed = try write.trial(call)
+        valueBytes += needed.valueBytes + write.path.footprintBytes
+        workingBytes += needed.workingBytes
+        try call.requireMemory(valueBytes: valueBytes)
+        try call.requireGrant(bytes: workingBytes)
         writes.append(write)
     }
     // Only an earlier write to the same key can make one fail now. Redis skips that one too.
-    for write in writes { _ = try? write.run(call, event: "json.mset") }
+    for write in writes { _ = try? write.run(call, event: "json.mset", isGranted: true) }
     call.reply.ok()
 }
 
@@ -181,6 +187,7 @@ private func delete(_ call: inout Invocation) throws(CommandError) {
         call.notify(.module, "json.del")
         return call.reply.integer(1)
     }
+    editor.matchCount = matches.count
     var count = 0
     for match in matches where !editor.hasDropped(match) {
         try editor.remove(match)

@@ -108,8 +108,10 @@ enum RestoredValue: ~Copyable {
 @Sendable
 private func dump(_ call: inout Invocation) throws(CommandError) {
     // A cold value has its size only once it is loaded.
-    _ = call.key(1).peekCollection()
-    try call.requireGrant(bytes: 2 * call.key(1).footprintBytes)
+    let collection = call.key(1).peekCollection()
+    // The payload of a stream is built from a list of its entries, in the order of their ids.
+    let listedCount = collection?.type == .stream ? collection?.count ?? 0 : 0
+    try call.requireMemory(toList: listedCount, bytes: call.key(1).footprintBytes)
     guard let payload = call.dumpPayload(of: call.key(1)) else { return call.reply.null() }
     call.reply.bulk(payload.view)
 }
