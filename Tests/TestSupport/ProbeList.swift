@@ -21,12 +21,14 @@ public enum ProbeList {
         #endif
     }
 
-    /// Empty in a release build.
+    /// Leaves out those that earlier runs have noted in the file A2_REACHED_PROBES. Empty in a release build.
     public static func unreached() -> [String] {
         #if DEBUG
-            Set(all()).subtracting(reached).sorted()
+            let noted = TestEnvironment.variable("A2_REACHED_PROBES").flatMap(FileManager.default.contents) ?? Data()
+            let earlier = String(decoding: noted, as: UTF8.self).split(separator: "\n").map(String.init)
+            return Set(all()).subtracting(reached).subtracting(earlier).sorted()
         #else
-            []
+            return []
         #endif
     }
 

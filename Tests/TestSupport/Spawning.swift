@@ -35,7 +35,9 @@ func spawn(
     posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | newSession))
     var merged = ProcessInfo.processInfo.environment
     // The server would warn of an unknown variable.
-    let own = ["A2_TESTS", "A2_BUILD", "A2_MUTATIONS", "A2_TEST_TIMES", "A2_SKIPPED_TESTS", "A2_BINARY"]
+    let own = [
+        "A2_TESTS", "A2_BUILD", "A2_MUTATIONS", "A2_TEST_TIMES", "A2_SKIPPED_TESTS", "A2_REACHED_PROBES", "A2_BINARY",
+    ]
     for name in own + Search.variables { merged[name] = nil }
     merged.merge(environment) { _, new in new }
     let environmentStrings = merged.map { "\($0.key)=\($0.value)" }.sorted()

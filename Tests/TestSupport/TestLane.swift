@@ -3,6 +3,7 @@
 /// That pool has one thread per core, so on two cores two tests that wait for a server stop all others. A lane runs its
 /// tests on threads of its own. With A2_TEST_TIMES=FILE it appends the duration of each test case to that file.
 /// With A2_SKIPPED_TESTS=FILE it appends the tests that the short suite leaves out, which `.ci/run` runs afterwards.
+/// With A2_REACHED_PROBES=FILE it appends the probes that the process has reached; see `ProbeList.unreached`.
 import Foundation
 import Testing
 
@@ -21,9 +22,14 @@ public struct TestLane: SuiteTrait, TestTrait, TestScoping {
         }
     }()
 
+    private static let probesAtExit: Void = {
+        atexit { TestLane.append(ProbeList.reached.joined(separator: "\n"), toFileIn: "A2_REACHED_PROBES") }
+    }()
+
     public var isRecursive: Bool { true }
 
     public func prepare(for test: Test) async throws {
+        Self.probesAtExit
         guard TestEnvironment.isShortSuite else { return }
         Self.adviceAtExit
         if isInShortSuite { return }
