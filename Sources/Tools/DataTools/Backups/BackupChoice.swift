@@ -136,7 +136,9 @@ struct BackupChoice {
                 unixMilliseconds: time, clock: BatchClock(of: backup, at: time, listedUnixMilliseconds: listed),
                 isAfterSnapshots: time > backup.fromUnixMilliseconds,
                 endsEarly: backup.untilUnixMilliseconds < time, takesLateWrites: !point.lacks.isEmpty)
-            try history.add(copy.path, named: "the backup \(backup.id)", cut: cut, skipping: skipped)
+            try history.add(
+                copy.path, named: "the backup \(backup.id)", cut: cut,
+                skipping: skipped.map { "\($0.option) \($0.value)" })
         }
         return history
     }

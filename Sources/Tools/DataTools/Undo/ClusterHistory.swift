@@ -3,7 +3,6 @@
 import A2Backup
 import A2Base
 import A2Consensus
-import A2Keyspace
 import A2NodeState
 import A2OS
 import A2Options
@@ -71,14 +70,15 @@ final class ClusterHistory {
     }
 
     /// The author of a write that its peers skip does not know that, so its history would bring the write back.
-    private static func skippedWrites(in session: ClusterSession) -> [Culprit] {
-        let quarantine = Quarantine()
-        for member in session.members {
+    ///
+    /// Returns lines of `Quarantine`'s text. The first line for a write counts, so those that forbid decoding lead.
+    private static func skippedWrites(in session: ClusterSession) -> [String] {
+        let lines = session.members.flatMap { member in
             // Most nodes have no such file.
             let reply = try? session.ask(member, "A2.FILES", "quarantine", "0", "\(1 << 20)")
-            _ = quarantine.read(reply?.bytes ?? [])
+            return (reply?.text ?? "").split(separator: "\n").map(String.init).filter { $0.hasPrefix("skip-write ") }
         }
-        return quarantine.culprits.filter(\.isWrite)
+        return lines.filter { $0.hasSuffix(" opaque") } + lines.filter { !$0.hasSuffix(" opaque") }
     }
 
     deinit { scratch?.remove() }
@@ -96,9 +96,9 @@ final class ClusterHistory {
 
     func newCopy() throws -> DirectoryCopy { try DirectoryCopy(at: temporaryPath(), prepare: ScratchDirectory.conceal) }
 
-    func add(_ directory: String, named name: String, cut: BackupCut? = nil, skipping writes: [Culprit] = []) throws {
+    func add(_ directory: String, named name: String, cut: BackupCut? = nil, skipping lines: [String] = []) throws {
         var archive = try LogArchive(directory, on: SystemDisk())
-        archive.quarantine += writes.flatMap { Array("\($0.option) \($0.value)\n".utf8) }
+        archive.quarantine += lines.flatMap { Array(($0 + "\n").utf8) }
         archive.path = name
         sources.append(Source(directory: directory, archive: archive, cut: cut))
     }
