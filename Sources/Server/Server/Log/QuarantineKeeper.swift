@@ -59,7 +59,10 @@ final class QuarantineKeeper {
                 Activity.endFrame()
             }
         }
+        let formerText = keptText
         keep()
+        // A choice that cannot be kept would be new at every start, and the crashes would never end.
+        if keptText == formerText { hasNewRemedy = false }
     }
 
     /// Call once the data is loaded, and before another thread uses it.
