@@ -47,7 +47,7 @@ let groupCommands: [Command] = [
                 guard let pending = group.consumers.first(where: { $0.name == name })?.pending else {
                     return call.reply.integer(0)
                 }
-                try call.requireMemory(toRemove: pending.count, from: group.stream.cells)
+                try call.requireMemory(toAcknowledge: pending.count, in: group)
                 group.remove(consumer: name, pending: pending)
                 call.notify(.stream, "xgroup-delconsumer", at: 2)
                 call.reply.integer(pending.count)
@@ -61,7 +61,7 @@ let groupCommands: [Command] = [
             ) { (call) throws(CommandError) in
                 guard let stream = try call.streamToChange(2) else { throw needsStream }
                 guard let group = stream.group(call.arguments[3]) else { return call.reply.integer(0) }
-                try call.requireMemory(toRemove: group.pendingCount + group.consumerCount, from: stream.cells)
+                try call.requireMemory(toAcknowledge: group.pendingCount + group.consumerCount, in: group)
                 stream.destroyGroup(call.arguments[3])
                 stream.cells.notify("xgroup-destroy")
                 call.reply.integer(1)

@@ -15,7 +15,7 @@ let pendingCommands: [Command] = [
         conflict: "wins over a concurrent claim; a delivery that has not reached this node yet stays pending"
     ) { (call) throws(CommandError) in
         guard let group = try call.streamToChange(1)?.group(call.arguments[2]) else { return call.reply.integer(0) }
-        try call.requireMemory(toRemove: call.arguments.count, from: group.stream.cells)
+        try call.requireMemory(toAcknowledge: call.arguments.count, in: group)
         call.reply.integer(try call.arguments.streamIDs(3..<call.arguments.count).count { group.acknowledge($0) })
     },
     streamRow(

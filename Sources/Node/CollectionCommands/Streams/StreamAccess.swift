@@ -86,6 +86,11 @@ extension Invocation {
         try requireMemory(toList: count, bytes: min(stream.cells.footprintBytes(ofElements: count), count << 10) / 2)
     }
 
+    /// For pending entries that are removed. Each has a record with the name of its group.
+    func requireMemory(toAcknowledge count: Int, in group: GroupHandle) throws(CommandError) {
+        try requireGrant(bytes: count * (320 + 2 * group.name.count), for: .removal)
+    }
+
     /// Group and consumer names are stored in cells, which must stay within the size that every node accepts.
     func checkNames(_ indices: Range<Int>) throws(CommandError) {
         for index in indices where !Limits.admitsValue(bytes: 2 * arguments[index].count + 64) { throw .stringTooLong }

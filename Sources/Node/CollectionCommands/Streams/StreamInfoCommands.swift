@@ -70,6 +70,7 @@ private func describe(_ call: inout Invocation) throws(CommandError) {
     else { throw .badSubcommand(call) }
     let wanted = count == 6 ? try call.arguments.integer(5) : 10
     let limit = wanted < 0 ? 10 : wanted == 0 ? Int.max : Int(wanted)
+    try call.requireMemory(toList: StreamID.zero...StreamID.max, of: stream, limit: limit)
     let ledger = stream.ledger
     let first = stream.entries(limit: 1).first
     let groups = stream.groups

@@ -70,7 +70,7 @@ extension Invocation {
     }
 
     /// Nil if the key is missing. With `isTrial` the key is left untouched, and the editor must not commit. With
-    /// `isGranted` the command has all its memory already.
+    /// `isGranted` a trial has asked for the memory of the edits, and none is refused now.
     func editor(_ index: Int = 1, isTrial: Bool = false, isGranted: Bool = false) throws(CommandError)
         -> DocumentEditor?
     {
