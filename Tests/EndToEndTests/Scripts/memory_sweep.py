@@ -179,8 +179,8 @@ class Keys:
         ask(self.node, ["SELECT", 1], ["FLUSHDB"])
         for key in [f"{key_type}1", f"{key_type}2"][:max(count, 1)]:
             if after_any_write or not abs(self.size(key) / self.sizes.get(key, -1) - 1) < 0.02:
-                reply = ask(self.node, ["SELECT", TEMPLATES], ["COPY", key_type, key, "DB", 0, "REPLACE"])
-                assert b":1" in reply, reply
+                # A limit that was just lifted holds until the node next measures itself.
+                until(lambda: b":1" in ask(self.node, ["SELECT", TEMPLATES], ["COPY", key_type, key, "DB", 0, "REPLACE"]))
                 self.sizes[key] = self.size(key)
 
 
