@@ -42,6 +42,17 @@ extension SimulatedCluster {
         return node
     }
 
+    fileprivate func crashDecoder(on text: String) {
+        onProbe = { _, name in
+            guard name == "the quarantine decodes a frame" else { return }
+            if Activity.records?.array.firstRange(of: text.utf8) != nil { SimulationHooks.current?.onTrap() }
+        }
+    }
+
+    fileprivate func awaitAdoption(at node: SimulatedNode) {
+        wait { node.hasLogged("a peer has skipped") ? nil : "node \(node.id) has not adopted the skip" }
+    }
+
     fileprivate func expectFinding(_ code: String, at node: SimulatedNode) {
         wait { ask(node, "A2.HEALTH").leaves.contains(code) ? nil : "node \(node.id) does not report \(code)" }
     }
@@ -113,10 +124,7 @@ extension SimulatedCluster {
         simulate(Layout(regions: [nodeCount])) { cluster in
             cluster.ask(cluster[1], "SET k old")
             cluster.plant("poison")
-            cluster.onProbe = { _, name in
-                guard name == "the quarantine decodes a frame" else { return }
-                if Activity.records?.array.firstRange(of: "poison".utf8) != nil { SimulationHooks.current?.onTrap() }
-            }
+            cluster.crashDecoder(on: "poison")
             cluster.followingRemedies {
                 _ = cluster.ask(cluster[1], ["SET k poison", "SET {k}later v"].map(\.words))
                 cluster.pass(milliseconds: 100)
@@ -128,7 +136,37 @@ extension SimulatedCluster {
             cluster.allowingErrors(["differ from node"], on: cluster.nodes) {
                 cluster.awaitEqualData(milliseconds: 120_000)
             }
-            cluster.expect("GET k", at: node.id, gives: nodeCount == 1 ? "old" : "poison")
+            for node in cluster.nodes { cluster.expect("GET k", at: node.id, gives: "old") }
+        }
+    }
+
+    @Test("Anti-entropy finds the keys of a write that cannot be decoded, and does not copy it back")
+    func opaqueWrites() {
+        simulate(Layout(options: ["repair-interval=3"])) { cluster in
+            cluster.crashDecoder(on: "poison")
+            for write in PoisonedWrite.all {
+                cluster.allowingErrors(["differ from node"], on: cluster.nodes) {
+                    cluster.writePoison(at: cluster[1], write, restartsAuthor: false)
+                    cluster.awaitEqualData(milliseconds: 60_000)
+                }
+                cluster.finalChecks.removeLast()()
+                cluster[1].options = []
+            }
+        }
+    }
+
+    @Test("The author needs no option after the repair, even if it has taken a snapshot of the write")
+    func authorAdoptsSkip() {
+        simulate(Layout()) { cluster in
+            let author = cluster[1]
+            cluster.plant("poison")
+            cluster.followingRemedies { _ = cluster.ask(author, ["SET victim poison", "SAVE"].map(\.words)) }
+            cluster.awaitAdoption(at: author)
+            cluster.wait { (cluster.info(author, "persistence").integer("rdb_saves") ?? 0) >= 2 ? nil : "no snapshot" }
+            cluster.poison = Poison("victim", in: .nameInState)
+            author.options = []
+            cluster.crash([author], losesPower: true)
+            cluster.expect("EXISTS victim", at: 1, gives: "0")
         }
     }
 
@@ -171,8 +209,8 @@ extension SimulatedCluster {
         }
     }
 
-    @Test("An undo through the author, which has not skipped the write, leaves it out too") func undoAtAuthor() {
-        simulate(Layout()) { cluster in
+    @Test("An undo through the author leaves the write out too, even if no other node is up") func undoAtAuthor() {
+        simulate(Layout(options: ["snapshot-keep-hours=1"])) { cluster in
             cluster.ask(cluster[1], "HSET h f old")
             cluster.plant("poison")
             var time: Int64 = 0
@@ -181,10 +219,14 @@ extension SimulatedCluster {
                 cluster.pass(milliseconds: 100)
                 time = cluster.unixMilliseconds
             }
+            cluster.awaitAdoption(at: cluster[1])
             cluster.ask(cluster[1], "HSET h f later")
+            for node in cluster.nodes.dropFirst() { cluster.stop(node) }
             let line = "\(time) --key h --overwrite --yes --node \(cluster[1].machine.host):6379"
             let (isSuccess, output) = cluster.run(.undo, line, on: cluster[1], main: SnapshotMain.undo)
             cluster.expect(isSuccess, output)
+            for node in cluster.nodes.dropFirst() { cluster.start(node) }
+            cluster.awaitReady(cluster.nodes)
             cluster.awaitEqualData()
             cluster.expect("HGET h f", at: 2, gives: "old")
         }

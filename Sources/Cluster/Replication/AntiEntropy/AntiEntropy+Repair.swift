@@ -48,8 +48,9 @@ extension AntiEntropy {
     }
 
     /// The number of nodes that hold the partition. Nil while a peer runs 0.10, because such nodes may have copied the damage
-    /// from each other.
+    /// from each other. Nil also if the keys of a skipped write are unknown, because a majority may have applied it.
     func voterCount(of partition: Int) -> Int? {
+        if node.quarantine.hasOpaqueWrite(in: partition) { return nil }
         guard !network.links.contains(where: { $0.isEstablished && breaksTiesBlindly($0) }) else { return nil }
         return 1 + Set(otherHolders(of: partition).map(\.node)).count
     }

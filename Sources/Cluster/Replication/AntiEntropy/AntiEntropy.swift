@@ -62,7 +62,10 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         network = replicator.network
         self.replicator = replicator
         var quarantined = PartitionSet()
-        for case .write(let partition, _) in replicator.node.quarantine.culprits { quarantined.insert(partition) }
+        let quarantine = replicator.node.quarantine
+        for case .write(let partition, _) in quarantine.culprits where !quarantine.hasOpaqueWrite(in: partition) {
+            quarantined.insert(partition)
+        }
         self.quarantined = quarantined
     }
 

@@ -5,9 +5,11 @@
 ///
 /// A repair also undoes the removals that its node has not seen. So that node first catches up with its peers, after the skip
 /// and after each new link. It waits while it has no link at all, since nobody would receive the repair.
+import A2Backlog
 import A2Base
 import A2CRDT
 import A2Execution
+import A2Health
 import A2Keyspace
 import A2Membership
 import A2NodeState
@@ -19,6 +21,7 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
     private let replicator: Replicator<Locking>
     private let freshness: FreshnessCheck<Locking>
     private var dueMilliseconds = Int64.max
+    private var adoptionMilliseconds = Int64.min
     /// The skipped writes and the links that there were when the node last began to catch up.
     private var known: (writes: Set<Culprit>, links: Set<Int>) = ([], [])
 
@@ -38,6 +41,7 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
     func nextTickMilliseconds(_ now: Moment) -> Int64 { dueMilliseconds }
 
     func tick(_ now: Moment) {
+        if now.monotonicMilliseconds >= adoptionMilliseconds { adoptRepairsOfPeers(now) }
         let repairs = node.quarantine.repairs
         dueMilliseconds = repairs.isEmpty ? .max : now.monotonicMilliseconds + Self.pollMilliseconds
         guard !repairs.isEmpty else { return }
@@ -49,6 +53,14 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
         {
             probe("the keys of a skipped frame are written anew")
             log(.notice, "\(culprit) is left out, and " + describeRepair(of: targets))
+        }
+    }
+
+    private func adoptRepairsOfPeers(_ now: Moment) {
+        adoptionMilliseconds = now.monotonicMilliseconds + 1000
+        for member in network.members.present {
+            guard let figures = node.health.lastReport(of: member.replica)?.figures else { continue }
+            node.quarantine.adopt(figures, position: node.backlog.end) { replicator.executor.versions($0) }
         }
     }
 

@@ -4,6 +4,9 @@
 /// frame's keys are then written anew from here: the new frame has seen the skipped one, and so removes its effect. A
 /// dropped key is ignored in all frames and states from before its deletion, which is written in the same way.
 ///
+/// A node that has applied the frame adopts the choice once it has the repair. That changes none of its keys, but keeps
+/// its replay and the tools that read its log from bringing the write back.
+///
 ///     text = one line for each choice: option value [stamp of the repair] ["opaque"]
 import A2Base
 import A2CRDT
@@ -30,10 +33,12 @@ public final class Quarantine: Sendable {
         let culprit: Culprit
         let partition: Int
         var progress: Progress
-        /// Decoding the frame has crashed the node too, so its keys are unknown.
+        /// Decoding the frame has crashed the node too, so only anti-entropy can find its keys.
         var isOpaque = false
         var unsavedRecords: [UInt8]?
         var mayHaveSpent = false
+        /// A peer has reported the repair, and `takeAdopted` has not been called since.
+        var isJustAdopted = false
     }
 
     private let choices = Guarded<[Choice]>([])
@@ -79,20 +84,25 @@ public final class Quarantine: Sendable {
 
     /// Adds the choices of a kept text. Returns false if it is damaged.
     public func read(_ text: [UInt8]) -> Bool {
-        for line in text.split(separator: 0x0A) {
-            var words = String(decoding: line, as: UTF8.self).split(separator: " ").map(String.init)
-            let isOpaque = words.last == "opaque"
-            if isOpaque { words.removeLast() }
-            guard 2...3 ~= words.count, var choice = Culprit(option: words[0], value: words[1]).flatMap(Self.choice)
-            else { return false }
-            choice.isOpaque = isOpaque
-            if words.count == 3 {
-                guard let stamp = Stamp(text: words[2]) else { return false }
-                choice.progress = .repaired(stamp, position: 0)
-            }
+        for line in String(decoding: text, as: UTF8.self).split(separator: "\n") {
+            guard let choice = Self.choice(inLine: line) else { return false }
             change { $0.append(choice) }
         }
         return true
+    }
+
+    private static func choice(inLine line: Substring) -> Choice? {
+        var words = line.split(separator: " ").map(String.init)
+        let isOpaque = words.last == "opaque"
+        if isOpaque { words.removeLast() }
+        guard 2...3 ~= words.count, var choice = Culprit(option: words[0], value: words[1]).flatMap(choice(of:))
+        else { return nil }
+        choice.isOpaque = isOpaque
+        if words.count == 3 {
+            guard let stamp = Stamp(text: words[2]) else { return nil }
+            choice.progress = .repaired(stamp, position: 0)
+        }
+        return choice
     }
 
     public func text(durablePosition: UInt64) -> [UInt8] {
@@ -107,6 +117,11 @@ public final class Quarantine: Sendable {
     }
 
     public var culprits: [Culprit] { choices.withLock { $0.map(\.culprit) } }
+
+    /// Whether the partition has a skipped write whose keys are unknown.
+    public func hasOpaqueWrite(in partition: Int) -> Bool {
+        choices.withLock { $0.contains { $0.isOpaque && $0.partition == partition } }
+    }
 
     /// Call for each partition before anything is loaded into it.
     public func watch(_ partition: UnsafeMutablePointer<Partition>) {
@@ -123,8 +138,10 @@ public final class Quarantine: Sendable {
             probe("a frame is skipped")
             noteSkipped(choice.culprit, records: records)
             // Spent tokens must not come back.
+            let (decoded, isWhole) = choice.isOpaque ? ([], false) : Self.decode(records)
+            if !isWhole { update(choice.culprit) { $0.mayHaveSpent = true } }
             var ledger = ByteBuffer()
-            for record in choice.isOpaque ? [] : Self.decode(records).records {
+            for record in decoded {
                 guard case .key(let key, let delta) = record, key.database == QuotaLedger.database,
                     key.withPlace({ $0.admits(delta) })
                 else { continue }
@@ -160,6 +177,21 @@ public final class Quarantine: Sendable {
                 $0.dropsWrites(at: modified) && $0.culprit == .key(database: place.database, name: place.key.array)
             }
         }
+    }
+
+    /// Whether anti-entropy would copy a skipped write back with a peer's state of a cell. Its key is then written anew.
+    func refuses(_ theirs: KeyState, over own: KeyState, at place: CellPlace, in partition: Int) -> Bool {
+        let target = Target(database: place.database, name: place.key.array, type: place.type)
+        guard theirs.modified >= own.modified, !target.isOfQuota else { return false }
+        for case .write(partition, let stamp) in culprits where theirs.hasWrite(stamp) && !own.hasWrite(stamp) {
+            probe("anti-entropy finds a key of a skipped write")
+            update(.write(partition: partition, stamp: stamp)) { choice in
+                let targets = choice.progress.targets ?? []
+                if !targets.contains(target) { choice.progress = .repairing(targets + [target]) }
+            }
+            return true
+        }
+        return false
     }
 
     /// Also for the saved records of a frame that an earlier process has skipped.
@@ -238,10 +270,59 @@ public final class Quarantine: Sendable {
         }
     }
 
-    /// `stamp` is not later than any frame of the repair, and `position` is after all of them in the backlog.
+    /// For a key, `stamp` is that of its deletion. For a write, it is the partition's latest after the repair. `position` is
+    /// after all frames of the repair in the backlog.
     public func finishRepair(of culprit: Culprit, stamp: Stamp, position: UInt64) {
         update(culprit) { $0.progress = .repaired(stamp, position: position) }
     }
+
+    // MARK: Telling the peers
+
+    /// The repaired writes as figures of the node's health report, which every release relays. Each is the repair's stamp.
+    public var figures: [String: Int64] {
+        var figures: [String: Int64] = [:]
+        for choice in choices.withLock({ $0 }).suffix(Self.reportedCountMax) where choice.culprit.isWrite {
+            guard case .repaired(let stamp, _) = choice.progress else { continue }
+            let name = "\(choice.culprit.option) \(choice.culprit.value)" + (choice.isOpaque ? " opaque" : "")
+            figures[name] = Int64(bitPattern: stamp.rawValue)
+        }
+        return figures
+    }
+
+    private static var reportedCountMax: Int { 64 }
+
+    /// Adopts the writes in a peer's `figures` whose repair has arrived. `position` is the end of the backlog.
+    public func adopt(_ figures: [String: Int64], position: UInt64, versions: (_ partition: Int) -> VersionVector) {
+        for (name, figure) in figures.filter({ $0.key.hasPrefix("skip-write ") }).sorted(by: <) {
+            guard var reported = Self.choice(inLine: name[...]),
+                case .write(let partition, let stamp) = reported.culprit
+            else { continue }
+            let repair = Stamp(rawValue: UInt64(bitPattern: figure))
+            let known = choices.withLock { $0.first { $0.culprit == reported.culprit } }
+            if case .repaired(let own, _)? = known?.progress, own >= repair { continue }
+            guard known?.progress.targets == nil, case let applied = versions(partition), applied.covers(stamp),
+                applied.covers(repair)
+            else { continue }
+            probe("a node adopts the skip of a peer")
+            reported.progress = .repaired(repair, position: position)
+            change { choices in
+                let index = choices.firstIndex { $0.culprit == reported.culprit } ?? choices.count
+                if index == choices.count { choices.append(reported) }
+                choices[index].progress = reported.progress
+                choices[index].isJustAdopted = true
+            }
+        }
+    }
+
+    public func takeAdopted() -> [Culprit] {
+        change { choices in
+            choices.indices.filter { exchange(&choices[$0].isJustAdopted, with: false) }.map { choices[$0].culprit }
+        }
+    }
+}
+
+extension KeyState {
+    fileprivate func hasWrite(_ stamp: Stamp) -> Bool { modified == stamp || hasPart { $0 == stamp } }
 }
 
 extension Culprit {

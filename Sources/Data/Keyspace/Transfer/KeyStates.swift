@@ -78,6 +78,10 @@ public struct KeyStates {
             defer { Activity.endKey() }
             let handle = partition.handle(place, context)
             let own = handle.state
+            if partition.pointee.quarantine?.refuses(theirs, over: own, at: place, in: partition.pointee.index) == true
+            {
+                continue
+            }
             let isTie = theirs.modified == own.modified && theirs != own
             guard isTie ? winsTie(place, own, theirs) : theirs.modified > own.modified else { continue }
             handle.become(theirs)

@@ -2,6 +2,7 @@
 import A2Base
 import A2Commands
 import A2Health
+import A2Keyspace
 import A2NodeState
 import A2Options
 import A2PeerWire
@@ -79,7 +80,7 @@ struct HealthFacts {
         figures["disk-free-mb"] = disk.diskSpace.map { Int64($0.freeBytes >> 20) }
         figures[BackupReport.ageFigure] = backup.shipped.map { (steadyMilliseconds - $0.monotonicMilliseconds) / 1000 }
         figures["partitions"] = placement?.own.holding.map { Int64($0.held.count) }
-        return figures
+        return figures.merging(node.quarantine.figures) { own, _ in own }
     }
 
     /// Applies the rules.

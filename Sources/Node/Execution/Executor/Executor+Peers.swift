@@ -154,7 +154,8 @@ extension Executor {
         }
         node.quarantine.remove(slice, adding: found, from: culprit)
         guard found.isEmpty, slice.count == targets.count else { return false }
-        node.quarantine.finishRepair(of: culprit, stamp: first ?? .zero, position: node.backlog.end)
+        let stamp = culprit.isWrite ? partition.pointee.versions.stamps.max() : first
+        node.quarantine.finishRepair(of: culprit, stamp: stamp ?? .zero, position: node.backlog.end)
         return true
     }
 

@@ -39,8 +39,8 @@ final class QuarantineKeeper {
         {
             hasNewRemedy = true
             logger.warning(
-                "\(crashed) has crashed this node although it was skipped, so it is no longer decoded. Its keys are "
-                    + "unknown, and may differ between the nodes until anti-entropy has compared them; see a2 help crashes"
+                "\(crashed) has crashed this node although it was skipped, so it is no longer decoded. Its keys "
+                    + "differ between the nodes until anti-entropy has found them, and are then written anew; see a2 help crashes"
             )
         }
         for option in [Option.skipWrite, .dropKey] {
@@ -90,6 +90,17 @@ final class QuarantineKeeper {
             node.users.audit.addOption(
                 "--\(culprit.option) \(culprit.value)", nowMilliseconds: SystemClock.wallMilliseconds)
         }
+    }
+
+    /// Returns whether a peer's repair has arrived. The node then needs a snapshot, since its last one may have the write.
+    func announceAdopted() -> Bool {
+        let adopted = node.quarantine.takeAdopted()
+        for culprit in adopted {
+            logger.notice("a peer has skipped \(culprit) and repaired its keys, so this node's log leaves it out too")
+            node.users.audit.addOption(
+                "--\(culprit.option) \(culprit.value)", nowMilliseconds: SystemClock.wallMilliseconds)
+        }
+        return !adopted.isEmpty
     }
 
     /// Writes what has changed. After a failure, as on a full disk, the next call tries again.

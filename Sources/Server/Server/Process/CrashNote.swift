@@ -62,7 +62,8 @@ struct CrashNote {
         let (subject, effect) =
             switch culprit {
             case .write: (describe(culprit, namesKeys: true), "go on without that write")
-            case .key: (culprit.description, "delete that key from the cluster")
+            case .key:
+                (culprit.description, "delete that key from the cluster (DUMP it first where it is still served)")
             case .keyspace: (culprit.description, "serve all other keys")
             }
         return "\(subject) has crashed this node twice, so it stays down. To \(effect), start each node that crashes "

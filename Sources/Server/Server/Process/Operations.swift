@@ -77,6 +77,7 @@ final class Operations {
         if now >= nextHealthCheckMilliseconds {
             nextHealthCheckMilliseconds = now + 1000
             crashes.age(on: shared.node)
+            if quarantine.announceAdopted() { shared.log?.snapshots.ask() }
             quarantine.keep()
             shared.node.sampleHealth(unixMilliseconds: SystemClock.wallMilliseconds)
         }

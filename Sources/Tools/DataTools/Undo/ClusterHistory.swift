@@ -69,7 +69,7 @@ final class ClusterHistory {
             "\(connection.endpoint) keeps no history (--ephemeral): give the data directory of a node that does")
     }
 
-    /// The author of a write that its peers skip does not know that, so its history would bring the write back.
+    /// The author of a skipped write adopts that choice only with the repair, so its history could bring the write back.
     ///
     /// Returns lines of `Quarantine`'s text. The first line for a write counts, so those that forbid decoding lead.
     private static func skippedWrites(in session: ClusterSession) -> [String] {

@@ -95,7 +95,7 @@ extension SimulatedCluster {
                 }
             }
         }
-        // The guide gives the option to the other nodes too, for their next start.
+        // A node that restarts before it has adopted the choice needs the option too.
         for node in members where !cured.contains(node.id) { node.options += remedies.sorted() }
         if remedies.isEmpty { poison = nil }
     }
