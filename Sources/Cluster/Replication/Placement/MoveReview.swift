@@ -50,7 +50,7 @@ struct MoveReview<Locking: PartitionLocking> {
     private var faults: ReplicatorFaults { network.faults }
 
     /// `planned`: the partitions that the plan gives this node.
-    mutating func run(planned: PartitionSet, _ leaving: inout LeavingTimes) {
+    mutating func run(planned: PartitionSet, _ leaving: inout LeavingTimes, _ census: inout VolatileCensus) {
         // A node that is recovering its own writes may still change its replica id.
         let mayMove = network.formation.isMember && !replicator.recovery.isAsking && !network.membership.isOut
         for partition in own.unconfirmed.array { advanceTaken(partition, mayConfirm: mayMove) }
@@ -58,7 +58,7 @@ struct MoveReview<Locking: PartitionLocking> {
         for partition in own.confirmed.subtracting(planned).union(own.partitions(in: .leaving)).array {
             advanceSpare(partition, &leaving)
         }
-        if network.membership.isStaying { take(planned.subtracting(own.held)) }
+        if network.membership.isStaying { take(planned.subtracting(own.held), &census) }
     }
 
     private mutating func wait(_ partition: Int, _ reason: MoveWait.Reason, _ nodes: [UInt8] = []) {
@@ -69,19 +69,19 @@ struct MoveReview<Locking: PartitionLocking> {
 
     /// The next partitions wait until the earlier ones are confirmed, so that the cut advances in between. While a member
     /// is away none is confirmed, and the cut does not advance anyway.
-    private mutating func take(_ missing: PartitionSet) {
+    private mutating func take(_ missing: PartitionSet, _ census: inout VolatileCensus) {
         let isMemberAway = members.contains { $0.link?.receiving.question.hasFence != true }
         var room = Self.fillingMax - next.partitions(in: .filling).count
         if !isMemberAway, !own.unconfirmed.isEmpty { room = 0 }
-        let lacksMemory = !missing.isEmpty && lacksMemory
-        // Eviction is still making room for the last partitions.
-        if network.node.memory.isFarOverLimit { room = 0 }
+        let lacksMemory = missing.isEmpty ? false : lacksMemory(&census)
+        // Eviction may still be making room for the last partitions.
+        if lacksMemory == nil || network.node.memory.isFarOverLimit { room = 0 }
         // A partition without a base keeps its place until a holder returns, so those with one go first.
         let sourced = network.downstreams.reduce(PartitionSet()) {
             $0.union(replicator.bases(on: $1))
         }
         for partition in missing.intersection(sourced).array + missing.subtracting(sourced).array {
-            if lacksMemory {
+            if lacksMemory == true {
                 probe("a move waits for memory")
                 wait(partition, .memory)
             } else if isMemberAway, !sourced.contains(partition) {
@@ -95,31 +95,25 @@ struct MoveReview<Locking: PartitionLocking> {
         }
     }
 
-    /// A cache is always full, and evicts keys for a new partition.
-    private var lacksMemory: Bool {
+    /// A cache is always full, and evicts keys for a new partition. Nil while its keys with a TTL are being counted.
+    private func lacksMemory(_ census: inout VolatileCensus) -> Bool? {
         let limitBytes = network.node.memory.limitBytes
         let excessBytes = network.node.memory.dataBytes - (limitBytes - limitBytes / 5)
-        guard limitBytes > 0, excessBytes >= 0 else { return false }
+        guard limitBytes > 0, excessBytes >= 0 else {
+            census = VolatileCensus()
+            return false
+        }
         if network.node.memory.canSpill { return false }
         // Only the primary may remove keys.
         if network.node[gate: .following] != nil { return true }
-        if network.node.memory.evictionPolicy.considersVolatileOnly, !hasVolatileKeys(aboveBytes: excessBytes) {
-            return true
+        // Without enough keys that have a TTL, a new partition would evict all of them, and still not fit.
+        if network.node.memory.evictionPolicy.considersVolatileOnly {
+            guard let hasEnough = census.exceeds(bytes: excessBytes, in: own, replicator) else { return nil }
+            if !hasEnough { return true }
         }
         var chooser = EvictionChooser()
         return chooser.choose(on: network.node, locking: replicator.executor.locking, replicator.executor.context)
             == nil
-    }
-
-    /// Without enough of them, a new partition would evict all keys that have a TTL, and still not fit.
-    private func hasVolatileKeys(aboveBytes: Int) -> Bool {
-        var totalBytes = 0
-        for index in own.held.array where totalBytes <= aboveBytes {
-            let partition = network.node.partitions[index]
-            let bytes = replicator.executor.sliceUnlessParked(of: index) { partition.pointee.estimateVolatileBytes() }
-            totalBytes += bytes ?? 0
-        }
-        return totalBytes > aboveBytes
     }
 
     private mutating func advanceTaken(_ partition: Int, mayConfirm: Bool) {

@@ -22,6 +22,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     private var plan: [[UInt8]] = []
     private var planned = PartitionSet.all
     private var leaving = LeavingTimes()
+    private var census = VolatileCensus()
     /// Dropped partitions whose memory is being freed.
     private var discards: [(partition: Int, progress: PartitionDiscard)] = []
     /// By partition, the link on which its base was requested.
@@ -153,9 +154,12 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     private func decide() {
         if plan.isEmpty { planned = holdings.own.held }
-        guard isMoving else { return note([]) }
+        guard isMoving else {
+            census = VolatileCensus()
+            return note([])
+        }
         var review = MoveReview(replicator, plan: plan)
-        review.run(planned: planned, &leaving)
+        review.run(planned: planned, &leaving, &census)
         note(review.waits)
         var next = review.next
         if next == holdings.own { return }

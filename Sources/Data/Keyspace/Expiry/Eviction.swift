@@ -37,27 +37,41 @@ public struct EvictionCandidate {
     }
 }
 
-extension Partition {
-    /// Estimates the memory that a volatile policy can free. The sample is not random, so that a caller who asks again
-    /// and again does not get a high estimate by chance.
-    public mutating func estimateVolatileBytes() -> Int {
-        var totalBytes = 0
-        for database in 0..<min(databaseCount, Limits.databasesMax) {
-            let keyCount = volatileCount(database: database)
-            var sampledCount = 0
-            var sampledBytes = 0
-            var position: UInt64? = 0
-            for _ in 0..<64 {
-                guard let start = position, sampledCount < min(keyCount, 8) else { break }
-                position = tables[database].visit(start) { slot in
-                    guard slot.hasDeadline, slot.entry.hasDeadline, !slot.entry.isGone else { return }
-                    sampledCount += 1
-                    if !slot.entry.valueType.rules.limitsWrites { sampledBytes += slot.entry.footprintBytes }
-                }
+/// Adds up the memory that a volatile policy can free in one partition, in slices.
+public struct VolatileCount {
+    private var database = 0
+    private var position: UInt64 = 0
+    private var keyBytes = 0
+    /// The keys that an index covers, and those of them that have a TTL.
+    private var indexedCount = 0
+    private var indexedVolatileCount = 0
+
+    public init() {}
+
+    /// Returns the bytes once all keys have been seen. The caller holds the partition's lock.
+    public mutating func step(_ partition: inout Partition, bucketsLeft: inout Int) -> Int? {
+        while database < min(partition.databaseCount, Limits.databasesMax) {
+            guard bucketsLeft > 0 else { return nil }
+            var next: UInt64?
+            if partition.volatileCount(database: database) > 0 {
+                bucketsLeft -= 1
+                let indexes = database == DerivedIndex.database ? partition.indexes.all : []
+                next = partition.tables[database].visit(position) { add($0.entry, indexes) }
             }
-            if sampledCount > 0 { totalBytes += sampledBytes / sampledCount * keyCount }
+            position = next ?? 0
+            if next == nil { database += 1 }
         }
-        return min(totalBytes, usedBytes)
+        let indexBytes = partition.indexes.footprintBytes / max(indexedCount, 1) * indexedVolatileCount
+        return min(keyBytes + indexBytes, partition.usedBytes)
+    }
+
+    private mutating func add(_ entry: Entry, _ indexes: [DerivedIndex]) {
+        guard !entry.isGone else { return }
+        let isVolatile = entry.hasDeadline && !entry.valueType.rules.limitsWrites
+        if isVolatile { keyBytes += entry.footprintBytes }
+        guard entry.valueType != .string, indexes.contains(where: { $0.covers(entry.key) }) else { return }
+        indexedCount += 1
+        if isVolatile { indexedVolatileCount += 1 }
     }
 }
 
