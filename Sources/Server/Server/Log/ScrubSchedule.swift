@@ -11,4 +11,7 @@ struct ScrubSchedule {
         lastMilliseconds = now
         return true
     }
+
+    /// For a scrub that was abandoned.
+    mutating func repeatSoon() { lastMilliseconds = .min / 2 }
 }

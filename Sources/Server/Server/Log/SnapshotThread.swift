@@ -79,16 +79,23 @@ final class SnapshotThread {
 
     private func findDamage() -> String? {
         var damage: String?
+        var givesWay = false
         do {
             let durable = log.durableEnd.load(ordering: .acquiring)
             try Thread.givingWay(name: Self.backgroundName) { () throws(StorageError) in
                 try store.scrub(snapshotCount: shared.node.settings.integer(.snapshotKeep), durable: durable) {
                     // At most 250 MB a second.
                     _ = poller.wait(timeoutMilliseconds: 4)
-                    return !log.snapshots.isEnding
+                    givesWay = log.snapshots.isAwaited
+                    return !log.snapshots.isEnding && !givesWay
                 }
             }
         } catch { if error.isUnreadable { damage = error.withoutAdvice } }
+        guard !givesWay else {
+            probe("a scrub gives way to a snapshot that a client waits for")
+            scrubs.repeatSoon()
+            return nil
+        }
         shared.node.persistence.withLock { [damage] in $0.damage = damage }
         return damage
     }
