@@ -7,6 +7,7 @@ import A2Keyspace
 import A2NodeState
 import A2RESP
 import A2Remote
+import Synchronization
 
 public final class RequestExecutor {
     enum Result {
@@ -144,6 +145,7 @@ public final class RequestExecutor {
         replies.removeAll()
         defer { reply.pointee.removeAll(release: ReplyWriter.release) }
         var run = ItemRun(token: request.watch, ballot: ballot, mayWrite: request.mayWrite)
+        if request.mayWrite { run.diskRefusal = node.refusal(ofLoggedBytes: request.body.count, isStrong: true) }
         executor.startTiming()
         let kept = request.body.withView { runItems($0, maySplit: request.maySplit, run: &run, watch: &watch) }
         if let waiter = run.waiter { return .blocked(waiter) }
@@ -171,7 +173,7 @@ public final class RequestExecutor {
                 item, session: client.session, reply: client.reply,
                 holdsWatch: watch != nil && watch == run.token || faults.contains(.passesUnknownWatch),
                 endWatch: { endWatch(&run, &watch) },
-                refusal: { [mayWrite = run.mayWrite] in refusal(of: $0, mayWrite) },
+                refusal: { [mayWrite = run.mayWrite, disk = run.diskRefusal] in refusal(of: $0, mayWrite, disk: disk) },
                 perform: { step, command, arguments in
                     isWrite = isWrite || command?.pointee.flags.mayWrite != false
                     if !isWrite || !stopsAtWrite { perform(step, command, arguments, run: &run, watch: &watch) }
@@ -207,6 +209,8 @@ public final class RequestExecutor {
         var token: WatchToken?
         let ballot: Ballot?
         let mayWrite: Bool
+        /// Set if the request is larger than the free space of the disk.
+        var diskRefusal: CommandError?
         var waiter: Waiter?
     }
 
@@ -232,11 +236,12 @@ public final class RequestExecutor {
         }
     }
 
-    private func refusal(of command: Command.Reference, _ mayWrite: Bool) -> CommandError? {
+    private func refusal(of command: Command.Reference, _ mayWrite: Bool, disk: CommandError?) -> CommandError? {
         guard command.pointee.reach != .thisNode, command.pointee.reach != .crdtKeys,
             mayWrite || !command.pointee.flags.mayWrite
         else { return .unsupportedElsewhere }
-        guard command.pointee.flags.contains(.denyOutOfMemory), node.memory.isFullForStrongKeys else { return nil }
+        guard command.pointee.flags.contains(.denyOutOfMemory) else { return nil }
+        guard node.memory.isFullForStrongKeys else { return disk }
         node.memory.countRefusedWrite()
         return .outOfMemory
     }
@@ -260,6 +265,8 @@ public final class RequestExecutor {
         // The watch belongs to the request slot, and outlives this session.
         session.pointee.watchedPartitions = PartitionSet()
         if case .runGuarded = step { endWatch(&run, &watch) }
+        // Indexing may find that a key has expired, as the sweep does.
+        if run.mayWrite, node.memory.sweepsExpired.load(ordering: .relaxed) { executor.indexWrittenKeys() }
         serveChangedKeys()
     }
 

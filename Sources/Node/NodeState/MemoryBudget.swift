@@ -14,7 +14,10 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// See `MemoryShares`.
     private let mergedLimit = Atomic<Int>(.max / 2)
     private let workingLimit = Atomic<Int>(.max / 2)
-    private let removalBytes = Atomic<Int>(0)
+    private let residentLimit = Atomic<Int>(.max / 2)
+    private let processLimit = Atomic<Int>(.max / 2)
+    /// The resident memory that neither data, clients nor grants explained at the last reading.
+    private let overhead = Atomic<Int>(0)
     /// The size of the peers' states that wait for memory.
     public let unmergedBytes = Atomic<Int>(0)
     private let data = Atomic<Int>(0)
@@ -118,7 +121,11 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// Strong keys are never evicted. Under an eviction policy the node is always near its limit, so their writes are
     /// refused only once evicting CRDT keys has stopped making room.
     public var isFullForStrongKeys: Bool {
-        pressure == .full || isOverLimit && (!makesRoom || isOutOfBounds)
+        if pressure == .full { return true }
+        guard isOverLimit else { return false }
+        // The ceiling can fall far below the data at once, and eviction needs a moment to follow it.
+        let isEvicting = !hasTier && !hasEvictionFailed.load(ordering: .relaxed)
+        return !makesRoom || (isEvicting ? dataBytes - limitBytes > limitBytes / 8 : isOutOfBounds)
     }
 
     private var isOutOfBounds: Bool { dataBytes - enforcedBytes > min(limitBytes / 8, ceilingBytes - enforcedBytes) }
@@ -216,7 +223,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
 
     /// The most data that client memory pressure may evict. Client buffers are temporary, whereas an evicted key is
     /// lost on every node.
-    public var evictableBytes: Int { dataBytes - limitBytes / 2 }
+    public var evictableBytes: Int { dataBytes - enforcedBytes / 2 }
 
     /// Whether a client may send a large argument. With an eviction policy or a tier, the command makes its own room.
     public var hasRoomForArguments: Bool {
@@ -235,10 +242,19 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// The most that `grant` would give now. A full node still runs one request of `RequestMemory.bytesMin` at a time.
     public func grantableBytes(for purpose: MemoryGrant.Purpose) -> Int { grantsMax(for: purpose) - grantedBytes }
 
+    private var usedBytes: Int {
+        dataBytes + clientBytes.load(ordering: .relaxed) + trackedBytes.load(ordering: .relaxed)
+    }
+
     private func grantsMax(for purpose: MemoryGrant.Purpose) -> Int {
-        let usedBytes = dataBytes + clientBytes.load(ordering: .relaxed) + trackedBytes.load(ordering: .relaxed)
-        let bytes = max(workingBytes - usedBytes, RequestMemory.bytesMin)
-        return purpose == .removal ? bytes + removalBytes.load(ordering: .relaxed) : bytes
+        let residentBytesMax = residentLimit.load(ordering: .relaxed)
+        // The ceiling does not show all of the overhead, because it spares the data.
+        let freeBytes = residentBytesMax - overhead.load(ordering: .relaxed) - usedBytes
+        let bytes = max(min(workingBytes - usedBytes, freeBytes), RequestMemory.bytesMin)
+        guard purpose == .removal else { return bytes }
+        let setAsideBytes = max(residentBytesMax - workingLimit.load(ordering: .relaxed), 0) / 2
+        let reserveBytes = processLimit.load(ordering: .relaxed) - residentBytesMax
+        return bytes + min(setAsideBytes, max(freeBytes - bytes, 0) + reserveBytes / 2)
     }
 
     /// Raises a grant of `heldBytes` to `bytes`. It never waits, so the caller may hold partitions. Returns false, and
@@ -248,7 +264,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
         let totalMax = grantsMax(for: purpose)
         guard bytes <= totalMax else { return false }
         // A caller that grows in small steps does not touch the counter each time.
-        let wanted = heldBytes > 0 ? max(bytes, heldBytes + MemoryGrant.ungrantedBytesMax / 4) : bytes
+        let stepBytes = min(MemoryGrant.ungrantedBytesMax / 4, totalMax - grantedBytes)
+        let wanted = heldBytes > 0 ? max(bytes, heldBytes + stepBytes) : bytes
         guard granted.add(wanted - heldBytes, ordering: .relaxed).newValue <= totalMax else {
             granted.subtract(wanted - heldBytes, ordering: .relaxed)
             return false
@@ -335,7 +352,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
         }
         mergedLimit.store(shares.mergedBytesMax, ordering: .relaxed)
         workingLimit.store(shares.workingBytesMax, ordering: .relaxed)
-        removalBytes.store(max(shares.residentBytesMax - shares.workingBytesMax, 0) / 2, ordering: .relaxed)
+        residentLimit.store(shares.residentBytesMax, ordering: .relaxed)
+        processLimit.store(shares.processBytes, ordering: .relaxed)
         samples.store(settings.integer(.maxmemorySamples), ordering: .relaxed)
         policy.store(Self.policy(named: settings.text(.maxmemoryPolicy)).rawValue, ordering: .relaxed)
         frequencyLogFactor.store(settings.integer(.lfuLogFactor), ordering: .relaxed)
@@ -343,7 +361,11 @@ public struct MemoryBudget: ~Copyable, Sendable {
     }
 
     /// A node without `maxmemory` gets `impliedBytes` as its limit. Returns whether it has.
-    func adopt(_ pressure: MemoryPressure, impliedBytes: Int?) -> Bool {
+    func adopt(_ pressure: MemoryPressure, residentBytes: Int, impliedBytes: Int?) -> Bool {
+        // How much of a grant has been allocated is unknown, so the former reading decides within these bounds.
+        let overheadMax = max(residentBytes - usedBytes, 0)
+        let overheadMin = max(overheadMax - grantedBytes, overhead.load(ordering: .relaxed))
+        overhead.store(min(overheadMin, overheadMax), ordering: .relaxed)
         pressureLevel.store(pressure.level, ordering: .relaxed)
         return consumerBytes.withLock { _ in
             let implied = limitBytes == 0 ? impliedBytes : nil

@@ -18,15 +18,19 @@ public final class MemoryGrant {
     public static let ungrantedBytesMax = 4 << 20
 
     private let node: Node
+    private let purpose: Purpose
     private var heldBytes = 0
 
-    public init(on node: Node) { self.node = node }
+    public init(on node: Node, for purpose: Purpose = .work) {
+        self.node = node
+        self.purpose = purpose
+    }
 
     deinit { end() }
 
     public func grow(to bytes: Int) throws(CommandError) {
-        guard node.memory.grant(bytes, held: &heldBytes, for: .work) else {
-            throw .lacksMemory(neededBytes: bytes, freeBytes: heldBytes + node.memory.grantableBytes(for: .work))
+        guard node.memory.grant(bytes, held: &heldBytes, for: purpose) else {
+            throw .lacksMemory(neededBytes: bytes, freeBytes: heldBytes + node.memory.grantableBytes(for: purpose))
         }
     }
 

@@ -226,7 +226,9 @@ public final class Node: Sendable {
     /// Counting the memory of every write costs time, so without `maxmemory` it begins only near the limit.
     public func adopt(_ pressure: MemoryPressure, residentBytes: Int, _ shares: MemoryShares) {
         let isNear = residentBytes > shares.processBytes / 4 * 3
-        if memory.adopt(pressure, impliedBytes: isNear ? shares.processBytes : nil) { refreshSlowPath() }
+        if memory.adopt(pressure, residentBytes: residentBytes, impliedBytes: isNear ? shares.processBytes : nil) {
+            refreshSlowPath()
+        }
     }
 
     // MARK: Settings

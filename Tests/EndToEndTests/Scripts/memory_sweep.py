@@ -27,7 +27,8 @@ LEFT_OUT = {
 # A call takes the same column from each row. The last column repeats an argument as often as a key has elements.
 VALUES = {
     "start min": [0, "-inf", "-", 0], "stop end max": [-1, "+inf", "+", -1],
-    "count limit len num-matches rows": [ELEMENTS, ELEMENTS, ELEMENTS, -ELEMENTS],
+    # A command that removes all elements takes a shortcut.
+    "count limit len num-matches rows": [ELEMENTS - 1000] * 3 + [-ELEMENTS],
     "offset index cursor threshold min-idle-time timeout-ms": [0], "timeout": [1], "seconds milliseconds ttl": [10**7],
     "unix-time-seconds": [4 * 10**9], "unix-time-milliseconds": [4 * 10**12], "db destination-db": [1],
     "id last-id": ["0", ">", "$", "{}-1"], "group": ["group"], "consumer": ["consumer", "other"],
@@ -95,6 +96,9 @@ class WrittenCall:
 
 WRITTEN_CALLS = [
     *(WrittenCall(key_type, "restore result 0 DUMP") for key_type in TYPES if key_type != "stream"),
+    WrittenCall("list", "ltrim list1 0 9"), WrittenCall("zset", "zremrangebyrank zset1 10 -1"),
+    WrittenCall("zset", "zremrangebylex zset1 [m1 +"), WrittenCall("geo", "zremrangebyscore geo1 -inf +inf"),
+    WrittenCall("array", "json.arrtrim array1 $ 0 9"), WrittenCall("stream", "xtrim stream1 MAXLEN 10"),
     WrittenCall("stream", "xadd stream1 MAXLEN 0 * f v"), WrittenCall("string", "ft.tagvals documents t"),
     WrittenCall("string", "ft.aggregate documents * LOAD * GROUPBY 1 @t REDUCE COUNT 0"),
     WrittenCall("set", f"eval for~n~=~1,{ELEMENTS}~do~redis.call('SADD',KEYS[1],n)~end 1 result"),
@@ -241,7 +245,7 @@ def granted():
         # The buffers of a client are counted as its own memory, and double when they grow.
         claimed += 2 * node.transferred_bytes
         # a2-limits(7) names the copy of a string, and the interpreter has its share.
-        claimed += (call.key_type == "string" and call.key_count > 0) * 60 * ELEMENTS
+        claimed += (call.key_type == "string" and call.key_count > 0 or call.name in ("save", "a2.digest")) * 60 * ELEMENTS
         claimed += call.name.startswith("eval") * int(re.search(r"scripts=(\d+)", info(node, "memory")["a2_memory_shares"])[1])
         growth = [status_bytes(member, "VmHWM") - bytes >> 20 for member, bytes in zip(nodes, before)]
         if max(growth) > SLACK_MB // 2:
@@ -262,13 +266,14 @@ def full():
         words = request(call, node)
         node.call("MEMORY PURGE")
         used = int(info(node, "memory")["used_memory"]) + (4 << 20)
-        limit = (used * 33 // 32 + (80 << 20)) * 7 // 6 + (1 << 20)
+        # A node refuses a limit that it has passed already.
+        limit = max((used * 33 // 32 + (80 << 20)) * 7 // 6, status_bytes(node, "VmRSS") * 8 // 7) + (1 << 20)
         assert (reply := node.call(f"CONFIG SET memory-limit {limit} maxmemory {used}")) == b"OK", reply
         write(f"/proc/{node.process.pid}/clear_refs", "5")
-        changes = info(node, "persistence")["rdb_changes_since_last_save"]
+        log_end = info(node, "replication")["master_repl_offset"]
         if ask(node, words).startswith(b"-OOM"):
             refused.add(call.name)
-            assert info(node, "persistence")["rdb_changes_since_last_save"] == changes, f"{brief(words)} has written"
+            assert info(node, "replication")["master_repl_offset"] == log_end, f"{brief(words)} has written"
         peak = status_bytes(node, "VmHWM")
         assert peak <= limit, f"{brief(words)}: {peak >> 20} MB under a limit of {limit >> 20} MB"
     print("refused:", *sorted(refused))

@@ -35,6 +35,48 @@ import Testing
         #expect(harness.node.memory.grantedBytes == 0)
     }
 
+    /// Its process has `overheadBytes` besides the data, which has lowered its ceiling.
+    private func cache(residentBytes: Int, overheadBytes: Int) -> NodeHarness {
+        var settings = Settings()
+        settings.set(.memoryLimit, .integer(1 << 30), from: .configSet)
+        settings.set(.maxmemory, .integer(750 << 20), from: .configSet)
+        settings.set(.maxmemoryPolicy, .text("allkeys-lru"), from: .configSet)
+        let harness = NodeHarness(settings: settings)
+        var reading = MemoryPressure.Reading()
+        reading.residentBytes = residentBytes
+        reading.usedBytes = residentBytes - overheadBytes
+        var pressure = MemoryPressure()
+        pressure.note(reading, settings.memoryShares, nowMilliseconds: 0)
+        harness.node.adopt(pressure, residentBytes: residentBytes, settings.memoryShares)
+        return harness
+    }
+
+    @Test("A cache evicts for a SET even if its ceiling is below half of maxmemory") func lowCeiling() {
+        let harness = cache(residentBytes: 978 << 20, overheadBytes: 800 << 20)
+        #expect(harness.node.memory.enforcedBytes < 300 << 20)
+        harness.node.memory.report(changeBytes: harness.node.memory.enforcedBytes - (3 << 20))
+        let value = String(repeating: "v", count: 20_000)
+        #expect((0..<300).allSatisfy { harness("SET", "\($0)", value) == "+OK" })
+    }
+
+    @Test("A cache takes strong writes while eviction follows a falling ceiling, but not once it has failed")
+    func fallingCeiling() {
+        let harness = cache(residentBytes: 900 << 20, overheadBytes: 300 << 20)
+        harness.node.memory.report(changeBytes: 750 << 20)
+        #expect(harness.node.memory.enforcedBytes < 650 << 20)
+        #expect(harness.node.memory.isFullForStrongKeys == false)
+        harness.node.memory.noteEviction(hasFailed: true)
+        #expect(harness.node.memory.isFullForStrongKeys == true)
+    }
+
+    @Test("A grant does not promise the memory that the allocators have wasted") func overhead() {
+        let harness = nodeWithSet()
+        harness.node.adopt(MemoryPressure(), residentBytes: 100 << 20, harness.node.settings.memoryShares)
+        #expect(harness("COPY", "set", "copy").hasPrefix("-OOM"))
+        harness.node.adopt(MemoryPressure(), residentBytes: 50 << 20, harness.node.settings.memoryShares)
+        #expect(harness("COPY", "set", "copy") == ":1")
+    }
+
     @Test("While other work has all free memory, only small commands and removals run") func setAside() throws {
         let harness = nodeWithSet()
         let other = MemoryGrant(on: harness.node)

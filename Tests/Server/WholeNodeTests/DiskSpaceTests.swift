@@ -76,13 +76,40 @@ import Testing
         }
     }
 
-    @Test("A write that is larger than the free space gets MISCONF, and smaller ones continue") func largeWrite() {
-        simulate(Layout(regions: [1])) { cluster in
+    @Test("A write that is larger than the free space gets MISCONF, and smaller ones continue", arguments: ["", "s:"])
+    func largeWrite(prefix: String) {
+        simulate(Layout(regions: [1], hasKeyspace: !prefix.isEmpty)) { cluster in
             let disk = cluster[1].machine.disk
             disk.capacityBytes = disk.usedBytes + (1 << 20)
             cluster.pass(milliseconds: 1500)
-            let reply = cluster.client(1).run([["SET", "large", String(repeating: "x", count: 3 << 20)]])[0]
+            let reply = cluster.client(1).run([["SET", prefix + "large", String(repeating: "x", count: 3 << 20)]])[0]
             cluster.expect(reply.errorText?.hasPrefix("MISCONF") == true, "the reply is \(reply.leaves)")
+            cluster.expect("SET \(prefix)small v", at: 1, gives: "OK")
+            cluster.expect("EXISTS \(prefix)large", at: 1, gives: "0")
+        }
+    }
+
+    @Test(
+        "A transaction, a script or a copy that is larger than the free space gets MISCONF, and writes nothing",
+        arguments: ["EXEC", "EVAL", "COPY", "SUNIONSTORE"])
+    func largeTransaction(command: String) {
+        simulate(Layout(regions: [1], options: ["snapshot-after-bytes=1gb"])) { cluster in
+            let value = String(repeating: "x", count: 10_000)
+            _ = cluster.ask(cluster[1], (0..<300).map { ["SADD", "set", "\($0)" + value] })
+            let disk = cluster[1].machine.disk
+            disk.capacityBytes = disk.usedBytes + (1 << 20)
+            cluster.pass(milliseconds: 1500)
+            let commands =
+                switch command {
+                case "EXEC": [["MULTI"]] + (0..<300).map { _ in ["RPUSH", "large", value] } + [["EXEC"]]
+                case "EVAL":
+                    [["EVAL", "for n = 1, 300 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", "1", "large", value]]
+                case "COPY": ["COPY set large".words]
+                default: ["SUNIONSTORE large set".words]
+                }
+            let reply = cluster.client(1).run(commands).last
+            cluster.expect(
+                reply?.errorText?.contains("MISCONF") == true, "the reply is \(reply?.leaves.prefix(1) ?? [])")
             cluster.expect("SET small v", at: 1, gives: "OK")
             cluster.expect("EXISTS large", at: 1, gives: "0")
         }

@@ -159,9 +159,15 @@ extension Replicator {
             probe("a state does not fit into memory")
             return postpone(request, link, now, lackingBytes: bytes)
         }
-        let outcome = executor.join(
-            partition, state: state, staged: staged, limit: network.latestFollowed(now),
-            adoptsOwnWrites: recovery.isAsking)
+        let outcome: StateJoinOutcome
+        do {
+            outcome = try executor.join(
+                partition, state: state, staged: staged, limit: network.latestFollowed(now),
+                adoptsOwnWrites: recovery.isAsking)
+        } catch {
+            probe("the differences of a state do not fit into memory")
+            return postpone(request, link, now, lackingBytes: error.neededBytes)
+        }
         switch outcome {
         case .ahead:
             // Treat it like a held frame: request it again until its time has come.

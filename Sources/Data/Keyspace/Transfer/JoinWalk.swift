@@ -41,6 +41,19 @@ public final class JoinWalk {
     /// Caches the last lookup, because the cells of a collection are consecutive.
     private var recent: (key: DatabaseKey, collection: JoinedCollection?)?
 
+    /// The memory of the names and differences so far. The caller asks for it after each step.
+    public private(set) var workingBytes: Int
+
+    /// An upper bound of `workingBytes` before the first step. It reads the whole state.
+    public static func workingBytes(toParse state: ByteView, databases: Int) -> Int {
+        var count = 0
+        _ = try? StateDocument(state, databases: databases) { _ in count += 1 }
+        return count * bytesPerName
+    }
+
+    /// While the set grows, it has two tables.
+    private static var bytesPerName: Int { 32 }
+
     /// Parses the state, which needs no partition lock. The bytes must outlive the walk. Nil if they are malformed.
     public init?(
         _ state: ByteView, for partition: UnsafeMutablePointer<Partition>, largeCellsMin: Int,
@@ -75,6 +88,7 @@ public final class JoinWalk {
         self.state = state
         self.document = document
         self.names = names
+        workingBytes = names.count * Self.bytesPerName
         // A staged collection would bypass the quarantine.
         self.sizes = partition.pointee.quarantine == nil ? sizes : [:]
         self.partition = partition
@@ -116,6 +130,7 @@ public final class JoinWalk {
         }
         if names.contains(StateExport.nameHash(place, salt: document.head.salt)) { return }
         if entry.isCold { coldStrings.add(entry) }
+        workingBytes += JoinDifferences.bytes(ofAbsent: place)
         guard let collection = collection(of: place) else { return differences.absent.append(keyNames.key(of: place)) }
         collection.noteAbsent(entry, place, document.head.context)
     }
@@ -157,6 +172,7 @@ public final class JoinWalk {
     }
 
     private func noteDifference(at place: CellPlace) {
+        workingBytes += JoinDifferences.bytesPerEntry
         if !place.isInCollection { coldStrings.add(place.key, database: place.database, need: .whole, in: partition) }
     }
 
@@ -190,7 +206,10 @@ public final class JoinWalk {
 
     /// As `Partition.joinState`.
     public func finish(limit: Stamp, _ context: UnsafeMutablePointer<ExecutionContext>) -> StateJoinOutcome {
-        guard isValid else { return partition.pointee.joinState(state, limit: limit, &context.pointee) }
+        guard isValid else {
+            differences = JoinDifferences()
+            return partition.pointee.joinState(state, limit: limit, &context.pointee)
+        }
         return StateJoiner.join(document, limit: limit, keepsNames: false, partition, context) {
             joinDifferences(&$0, context)
         }

@@ -14,6 +14,12 @@ struct StatePlace {
 }
 
 struct JoinDifferences {
+    /// An array can be twice as large as its contents.
+    static var bytesPerEntry: Int { 2 * MemoryLayout<StatePlace>.stride }
+    static func bytes(ofAbsent place: CellPlace) -> Int {
+        2 * MemoryLayout<DatabaseKey>.stride + 48 + (place.isInCollection ? place.element.count : place.key.count)
+    }
+
     var entries: [StatePlace] = []
     /// Local cells that the state lacks.
     var absent: [DatabaseKey] = []

@@ -131,8 +131,9 @@ extension Invocation {
             if case .wrongType = access, serving == nil { throw .wrongType }
             let turns = turns(of: key)
             guard case .found(let source) = access else { continue }
-            // A blocked client is served by the write of another, which its lack of memory must not fail.
-            if serving == nil { try requireMemory(toRemove: min(wanted, source.count), from: source) }
+            let wanted = try self.count(upTo: wanted) { () throws(CommandError) in
+                try requireMemory(toRemove: min(wanted, source.count), from: source)
+            }
             var places = [Int]()
             var passed = 0
             let count = source.count

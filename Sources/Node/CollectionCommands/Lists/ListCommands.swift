@@ -136,7 +136,10 @@ private func pop(_ call: inout Invocation, _ end: ListEnd) throws(CommandError) 
     guard let list = try call.collectionToChange(1, .list) else {
         return wanted == nil ? call.reply.null() : call.reply.nullArray()
     }
-    if let wanted { return call.pop(min(wanted, list.count), end, from: list) }
+    if let wanted {
+        try call.requireMemory(toPop: wanted, from: list)
+        return call.pop(min(wanted, list.count), end, from: list)
+    }
     let place = end == .left ? 0 : list.count - 1
     let element = list.element(at: place)
     call.replyValue(element.value)
@@ -145,6 +148,11 @@ private func pop(_ call: inout Invocation, _ end: ListEnd) throws(CommandError) 
 }
 
 extension Invocation {
+    /// All elements are removed with one record.
+    func requireMemory(toPop count: Int, from list: CollectionHandle) throws(CommandError) {
+        if count < list.count { try requireMemory(toRemove: count, from: list) }
+    }
+
     /// Removes elements from one end and replies with them as an array.
     func pop(_ count: Int, _ end: ListEnd, from list: CollectionHandle) {
         let places = end == .left ? 0..<count : list.count - count..<list.count
@@ -230,7 +238,9 @@ private func trim(_ call: inout Invocation) throws(CommandError) {
     let start = try call.arguments.integer(2)
     let stop = try call.arguments.integer(3)
     guard let list = try call.collectionToChange(1, .list) else { return call.reply.ok() }
-    list.trim(to: Range(from: start, through: stop, of: list.count))
+    let kept = Range(from: start, through: stop, of: list.count)
+    if !kept.isEmpty { try call.requireMemory(toRemove: list.count - kept.count, from: list) }
+    list.trim(to: kept)
     call.key(1).failWatches()
     list.notify("ltrim")
     call.reply.ok()

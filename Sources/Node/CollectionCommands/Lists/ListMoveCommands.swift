@@ -82,6 +82,7 @@ private func popFirst(_ call: inout Invocation) throws(CommandError) {
     let wanted = try options.count(call.arguments)
     for index in options.keys {
         guard let list = try call.collectionToChange(index, .list) else { continue }
+        try call.requireMemory(toPop: wanted, from: list)
         call.reply.array(2)
         call.reply.bulk(call.arguments[index])
         return call.pop(min(wanted, list.count), end, from: list)

@@ -152,13 +152,16 @@ private func read(_ call: inout Invocation) throws(CommandError) {
             sources.append((stream, after, false))
         }
     }
-    for case (let stream?, let after, _) in sources where call.serving == nil {
-        try call.requireMemory(toList: after...StreamID.max, of: stream, limit: request.limit)
+    var limit = request.limit
+    for case (let stream?, let after, _) in sources {
+        limit = try call.count(upTo: limit) { [limit] () throws(CommandError) in
+            try call.requireMemory(toList: after...StreamID.max, of: stream, limit: limit)
+        }
     }
     var reply = StreamsReply(request)
     for case (let stream?, let after, let wantsLast) in sources {
         guard let from = after.next else { continue }
-        var entries = stream.entries(from...StreamID.max, limit: request.limit)
+        var entries = stream.entries(from...StreamID.max, limit: limit)
         // `+` asks for the newest entry that is here.
         if !entries.isEmpty, request.isOrdered || !wantsLast && call.node.configuration.streams.isOrdered(stream) {
             let count = call.node.configuration.streams.orderedCount(of: entries, in: stream, call.node.cluster)
@@ -243,13 +246,20 @@ extension Invocation {
 
     private func longestIdle(in group: GroupHandle, milliseconds: Int64, limit: Int) -> [(StreamEntry, StreamClaim)] {
         let rule = reclaiming(in: group, idleMilliseconds: milliseconds)
-        var found: [(StreamEntry, StreamClaim)] = []
+        var found: [(id: StreamID, claim: StreamClaim)] = []
+        func keepLongest() {
+            found.sort { $0.claim.deliveredMilliseconds < $1.claim.deliveredMilliseconds }
+            found.removeLast(max(found.count - limit, 0))
+        }
         group.forEachPending { id, claim in
-            if rule.admits(id, claim), let entry = group.stream.entries(id...id).first { found.append((entry, claim)) }
+            if rule.admits(id, claim), !group.stream.entries(id...id).isEmpty { found.append((id, claim)) }
+            // The command has a grant for only `limit` entries.
+            if found.count / 2 > max(limit, 512) { keepLongest() }
             return true
         }
         lookAgain(at: group.stream.cells.key)
-        return Array(found.sorted { $0.1.deliveredMilliseconds < $1.1.deliveredMilliseconds }.prefix(limit))
+        keepLongest()
+        return found.compactMap { id, claim in group.stream.entries(id...id).first.map { ($0, claim) } }
     }
 
     /// Entries of a same-named consumer stay with its node while that node still reads; otherwise they are inherited.

@@ -2,13 +2,14 @@
 ///
 /// A handler asks before it writes anything. `RequestMemory` bounds what it may take, and a grant makes sure that the
 /// process has it. The estimates are upper bounds of what the script memory_sweep.py measures, on the node and on a peer.
+import A2Backlog
 import A2Base
 import A2Keyspace
 import A2NodeState
 
 extension Invocation {
     /// The working memory for each element that is written or removed: its entry in the draft, and its record.
-    private static var bytesPerWrittenElement: Int { 192 }
+    private static var bytesPerWrittenElement: Int { 256 }
     /// The same for an element that is copied to an array of its own, to be sorted.
     private static var bytesPerListedElement: Int { 128 }
     /// The same for an entry of a stream that is listed, and then changed with a record for each of its cells.
@@ -40,7 +41,15 @@ extension Invocation {
     public func requireMemory(valueBytes: Int) throws(CommandError) {
         guard valueBytes > MemoryGrant.ungrantedBytesMax / 3 else { return }
         if valueBytes > RequestMemory.bytesMin, valueBytes > valueBytesMax { throw RequestMemory(node).refusal }
+        try requireLogSpace(bytes: valueBytes)
         try requireGrant(bytes: 3 * valueBytes)
+    }
+
+    /// A primary does not repeat a write, so its writes wait for a full disk instead.
+    @inline(__always)
+    public func requireLogSpace(bytes: Int) throws(CommandError) {
+        guard bytes > 64 << 10, !replaysPrimary, command.pointee.flags.mayWrite else { return }
+        if let refusal = node.refusal(ofLoggedBytes: bytes, isStrong: session.strong.isHosted) { throw refusal }
     }
 
     public func requireMemory(temporaryBytes: Int) throws(CommandError) {
@@ -52,6 +61,11 @@ extension Invocation {
 
     /// For new elements that have `bytes` together.
     public func requireMemory(toWrite count: Int, bytes: Int) throws(CommandError) {
+        try requireLogSpace(bytes: bytes + 8 * count)
+        try requireGrant(toWrite: count, bytes: bytes)
+    }
+
+    public func requireGrant(toWrite count: Int, bytes: Int) throws(CommandError) {
         try requireGrant(bytes: count * Self.bytesPerWrittenElement + 4 * bytes)
     }
 
@@ -87,6 +101,17 @@ extension Invocation {
         if count > 64 { try requireGrant(bytes: count * Self.bytesPerChangedEntry, for: purpose) }
     }
 
+    /// Returns how many of `wanted` elements the command may take. A blocked client is served by the write of another,
+    /// which its lack of memory must not fail, so it gets fewer elements instead of OOM.
+    @inline(__always)
+    public func count(upTo wanted: Int, requiring memory: () throws(CommandError) -> Void) throws(CommandError) -> Int {
+        do { try memory() } catch {
+            if serving == nil { throw error }
+            return min(wanted, 64)
+        }
+        return wanted
+    }
+
     /// How many of `wanted` pending entries this command may write. Each stores its group and consumer names.
     public func grantPendingEntries(_ wanted: Int, nameBytes: Int) -> Int {
         let entryBytes = 2 * (nameBytes + Self.bytesPerWrittenElement)
@@ -99,6 +124,19 @@ extension Invocation {
 
     /// A size-limited list for the parts of a collection that will be stored.
     public func boundedList() -> NameList { NameList(bytesMax: valueBytesMax, overheadBytes: 32) }
+}
+
+extension Node {
+    /// Nil if the log has room for a write of this size. A larger one would get no reply until space is freed.
+    /// A strong keyspace has a log of its own.
+    public func refusal(ofLoggedBytes bytes: Int, isStrong: Bool = false) -> CommandError? {
+        guard bytes > 64 << 10, isStrong || backlog.log?.hasReservedSpace(upTo: backlog.end + UInt64(bytes)) == false,
+            let freeBytes = persistence.withLock({ $0.diskSpace?.freeBytes }), freeBytes < bytes + bytes / 16
+        else { return nil }
+        return .built(
+            "MISCONF The write-ahead log has no room for a write of \(String(humanBytes: bytes)), because only "
+                + "\(String(humanBytes: freeBytes)) is free on its disk")
+    }
 }
 
 extension KeyHandle {

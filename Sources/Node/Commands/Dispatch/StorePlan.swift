@@ -49,25 +49,31 @@ public struct StorePlan {
 
     /// A prepared store has its own grant, and SORT asks as it goes. The caller holds the partition locks.
     public static func requireMemory(for call: borrowing Invocation) throws(CommandError) {
-        if call.hasPreparedStore || call.command.pointee.reach == .sort { return }
-        try call.requireGrant(bytes: StorePlan(call).neededBytes(for: call, inParts: false))
+        if call.command.pointee.reach == .sort { return }
+        let plan = StorePlan(call)
+        try call.requireLogSpace(bytes: plan.result(of: call).bytes)
+        if !call.hasPreparedStore { try call.requireGrant(bytes: plan.neededBytes(for: call, inParts: false)) }
     }
 
     /// The result exists as cells and as records, and a computed one also in the form that the handler builds. In parts,
     /// the handler works on a copy of its sources. The caller holds the partition locks.
     public func neededBytes(for call: borrowing Invocation, inParts: Bool) -> Int {
-        guard destination != nil else { return 0 }
+        let result = result(of: call)
+        let copyBytes = result.count * Self.bytesPerCopiedElement + 3 * result.bytes
+        return isCopy ? copyBytes : 2 * copyBytes + (inParts ? 3 * result.sourceBytes : 0)
+    }
+
+    /// An upper bound of the elements that are stored.
+    private func result(of call: borrowing Invocation) -> (count: Int, bytes: Int, sourceBytes: Int) {
+        guard destination != nil else { return (0, 0, 0) }
         var count = 0
         var bytes = 0
         for source in sources {
             count += call.key(source).peekCollection()?.count ?? 0
             bytes += call.key(source).footprintBytes
         }
-        func copyBytes(ofElements wanted: Int) -> Int {
-            wanted * Self.bytesPerCopiedElement + 3 * (wanted >= count ? bytes : (bytes / count + 1) * wanted)
-        }
-        if isCopy { return copyBytes(ofElements: count) }
-        return 2 * copyBytes(ofElements: max(Self.elements(of: call), 0)) + (inParts ? 3 * bytes : 0)
+        let wanted = isCopy ? count : max(Self.elements(of: call), 0)
+        return (wanted, wanted >= count ? bytes : (bytes / count + 1) * wanted, bytes)
     }
 
     private static var bytesPerCopiedElement: Int { 96 }

@@ -11,6 +11,8 @@ import A2RESP
 struct DraftGrowth {
     private var bytes: Int
     private var commandCount = 0
+    /// The log also gets the values that replace others, which take no further memory.
+    private var argumentBytes = 0
 
     /// A script mostly uses a key several times, so cold values stay loaded up to this size.
     private static var borrowedBytesMax: Int { workLimit(4 << 20, small: 0) }
@@ -32,8 +34,12 @@ struct DraftGrowth {
             if bytes > memory.valueBytesMax { throw memory.refusal }
         }
         commandCount += 1
+        if call.command.pointee.flags.contains(.denyOutOfMemory) {
+            argumentBytes += call.arguments.totalBytes
+            try call.requireLogSpace(bytes: max(argumentBytes, bytes))
+        }
         // The commit adds the records, and a peer needs as much again.
-        try call.requireMemory(toWrite: commandCount, bytes: max(bytes, 0))
+        try call.requireGrant(toWrite: commandCount, bytes: max(bytes, 0))
         let before = Self.footprintBytes(call.context, call.partitions, named)
         run(&call)
         if call.node.memory.hasTier, bytes > Self.borrowedBytesMax {

@@ -15,9 +15,7 @@ extension Executor {
     mutating func reportMemory(of index: Int) {
         let partition = partitions[index]
         node.memory.report(partition)
-        if !partition.pointee.indexes.isEmpty, partition.pointee.indexes.rest == nil, keyspaces.scope == nil {
-            unindexed.insert(index)
-        }
+        if !partition.pointee.indexes.isEmpty, partition.pointee.indexes.rest == nil { unindexed.insert(index) }
     }
 
     @inline(never)
@@ -29,13 +27,7 @@ extension Executor {
 
     /// For a write with arguments of megabytes, which its frame copies. Nil if the log and the memory have room for it.
     public func refusal(ofLargeWrite bytes: Int) -> CommandError? {
-        if node.backlog.log?.hasReservedSpace(upTo: node.backlog.end + UInt64(bytes)) == false,
-            let freeBytes = node.persistence.withLock({ $0.diskSpace?.freeBytes }), freeBytes < bytes + bytes / 16
-        {
-            return .built(
-                "MISCONF The write-ahead log has no room for a write of \(String(humanBytes: bytes)), because only "
-                    + "\(String(humanBytes: freeBytes)) is free on its disk")
-        }
+        if let refusal = node.refusal(ofLoggedBytes: bytes) { return refusal }
         let place = context
         var heldBytes = place.pointee.grantedBytes
         defer { place.pointee.grantedBytes = heldBytes }
@@ -47,7 +39,8 @@ extension Executor {
     /// An index takes or frees the memory of a write only when it reads the key. If that were left to upkeep, writers
     /// would pass the limit, and eviction would go on long after it had made room. No partition may be locked.
     @inline(never)
-    mutating func indexWrittenKeys() {
+    public mutating func indexWrittenKeys() {
+        if unindexed.isEmpty { return }
         // Indexing may find expired keys, which the current client has not written.
         let client = writer.take()
         defer { writer = client }

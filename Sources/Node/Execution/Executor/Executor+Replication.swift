@@ -111,12 +111,20 @@ extension Executor {
         slice(of: partition) { StagedBase(for: partitions[partition], context.pointee) }
     }
 
-    /// Joins a peer's state into the partition. `staged` has loaded the same state.
+    /// The working memory that a join was refused.
+    public struct JoinShortage: Error { public let neededBytes: Int }
+
+    /// Joins a peer's state into the partition. `staged` has loaded the same state. If it throws, nothing has changed.
     public mutating func join(
         _ partition: Int, state body: LargeBody, staged: StagedBase? = nil, limit: Stamp,
         adoptsOwnWrites: Bool
-    ) -> StateJoinOutcome {
-        defer { withExtendedLifetime(body) {} }
+    ) throws(JoinShortage) -> StateJoinOutcome {
+        // A state may bring the deletions that a full node waits for.
+        let grant = MemoryGrant(on: node, for: .removal)
+        func require(_ bytes: Int) throws(JoinShortage) {
+            do { try grant.grow(to: bytes) } catch { throw JoinShortage(neededBytes: bytes) }
+        }
+        defer { withExtendedLifetime((body, grant)) {} }
         let state = body.view
         // A join reads the whole state and examines every local cell.
         locking.acquire(partition)
@@ -127,8 +135,12 @@ extension Executor {
         let hasClients = !node.isLoading && partitions[partition].pointee.phase != .filling
         locking.release(partition)
         // A loading node has no clients to protect, and an incremental join takes longer.
+        let walks = takesLong && !adoptsOwnWrites && hasClients
+        if walks, state.count > MemoryGrant.ungrantedBytesMax / 4 {
+            try require(JoinWalk.workingBytes(toParse: state, databases: node.databaseCount))
+        }
         let walk =
-            takesLong && !adoptsOwnWrites && hasClients
+            walks
             ? JoinWalk(
                 state, for: partitions[partition], largeCellsMin: isRehearsal ? 1 : Self.sliceCellsMax,
                 readAheadBytesMax: node.memory.share(of: .readAhead)) : nil
@@ -138,13 +150,15 @@ extension Executor {
             spillIfPressed()
             if node.memory.isFullOfMerges { evictForPeers() }
         }
+        defer { if let walk { slice(of: partition) { walk.discard() } } }
         if let walk {
             if walk.latestStamp > limit { return .ahead(walk.latestStamp) }
-            while !slice(of: partition, { walk.step(cellsMax: Self.sliceCellsMax, context) }) {}
+            while !slice(of: partition, { walk.step(cellsMax: Self.sliceCellsMax, context) }) {
+                try require(walk.workingBytes)
+            }
             fetches.append(node.memory.tier?.fetch(walk.coldStrings))
             takesLong = slice(of: partition) { walk.cellsLeft } > Self.briefJoinCellsMax
         }
-        defer { if let walk { slice(of: partition) { walk.discard() } } }
         if takesLong { node.process.reserveForJoin(partition) }
         defer { if takesLong { node.process.reserveForJoin(nil) } }
         return Self.reserving(node.backlog.log, upTo: limit) { limit in

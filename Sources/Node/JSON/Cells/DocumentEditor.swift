@@ -243,7 +243,7 @@ public struct DocumentEditor {
     // MARK: committing
 
     /// The document must have been opened for a change. Afterwards its nodes are invalid.
-    public func commit() {
+    public func commit(foldingWith grant: CommandGrant? = nil) {
         // Without peers no concurrent edit needs the names of nodes, so the edits can become part of the root.
         let weight = 2 * (root.cells.count * Self.cellBytes + writtenBytes + droppedBytes)
         var folds = document.key.isStandalone && hasChanges && weight >= root.packed.bytes.count

@@ -72,11 +72,20 @@ extension ParsedValue {
 
     /// The document in the parts that the RDB codecs have read; nil if a2 cannot store it.
     public init?(parts: ByteView) {
+        guard let value = try? ParsedValue(parts: parts, grant: nil) else { return nil }
+        self = value
+    }
+
+    /// Throws only if the grant is refused.
+    public init?(parts: ByteView, grant: CommandGrant?) throws(CommandError) {
         var reader = ByteReader(parts)
-        guard let value = try? ParsedValue(text: reader.lengthPrefixed()), (try? value.requireStorable()) != nil else {
+        do {
+            self = try ParsedValue(text: reader.lengthPrefixed(), grant: grant)
+            try requireStorable()
+        } catch {
+            if error.isLackOfMemory { throw error }
             return nil
         }
-        self = value
     }
 
     /// The content of the root cell of an imported document.

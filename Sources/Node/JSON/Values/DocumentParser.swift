@@ -8,8 +8,9 @@ public struct ParsedValue {
     /// How many containers are nested in it.
     public let depth: Int
 
-    public init(text: ByteView) throws(CommandError) {
-        var parser = DocumentParser(text, capacity: text.count + 32)
+    public init(text: ByteView, grant: CommandGrant? = nil) throws(CommandError) {
+        try grant?.grow(to: DocumentParser.workingBytes(textBytes: text.count, memberCount: 0))
+        var parser = DocumentParser(text, capacity: text.count + 32, grant: grant)
         try parser.readValue(depth: 0)
         guard parser.peek() == nil else { throw parser.unexpected("trailing characters", in: "a value") }
         packed = parser.builder.array
@@ -38,9 +39,14 @@ struct DocumentParser: ~Copyable {
     private(set) var builder: PackedBuilder
     private(set) var deepest = 0
     private var unescaped = ByteBuffer(capacity: 16)
+    private let grant: CommandGrant?
 
-    init(_ text: ByteView, capacity: Int) {
+    /// The builder may grow, and is copied at the end. The members of one object are listed to find repeated names.
+    fileprivate static func workingBytes(textBytes: Int, memberCount: Int) -> Int { 4 * textBytes + 200 * memberCount }
+
+    init(_ text: ByteView, capacity: Int, grant: CommandGrant? = nil) {
         self.text = text
+        self.grant = grant
         builder = PackedBuilder(capacity: capacity)
     }
 
@@ -143,7 +149,9 @@ struct DocumentParser: ~Copyable {
             count += 1
         }
         builder.endContainer(.object, at: start, count: count)
-        if mayRepeat { removeRepeatedNames(inObjectAt: start) }
+        guard mayRepeat else { return }
+        try grant?.grow(to: Self.workingBytes(textBytes: text.count, memberCount: count))
+        removeRepeatedNames(inObjectAt: start)
     }
 
     /// A repeated member keeps its first place and its last value.

@@ -49,7 +49,9 @@ extension Invocation {
 
     /// Some commands put a code before the parser's error.
     func valueWithErrorCode(_ index: Int) throws(CommandError) -> ParsedValue {
-        do { return try ParsedValue(text: arguments[index]) } catch { throw .bytes(Array("ERR ".utf8) + error.text) }
+        do { return try ParsedValue(text: arguments[index], grant: grant) } catch {
+            throw error.isLackOfMemory ? error : .bytes(Array("ERR ".utf8) + error.text)
+        }
     }
 
     /// A command of one key evaluates its paths before it writes or replies, so it can begin again on another thread.
@@ -83,7 +85,7 @@ extension Invocation {
     func commit(_ editor: DocumentEditor, event: StaticString, at index: Int = 1) throws(CommandError) {
         guard editor.hasChanges else { return }
         try requireShortName(at: index, writes: editor.cellCount)
-        editor.commit()
+        editor.commit(foldingWith: grant)
         notify(.module, event, at: index)
     }
 
@@ -95,6 +97,8 @@ extension Invocation {
     ) throws(CommandError) -> [Result?] {
         guard var editor = try editor() else { throw .noDocument }
         let matches = try matches(of: path, in: editor.root)
+        // Each match is also in `places` and `results`.
+        try requireGrant(bytes: 400 * matches.count)
         editor.matchCount = matches.count
         var results: [Result?] = []
         var places: [DocumentNode.ID: Int] = [:]

@@ -64,7 +64,7 @@ private struct DocumentWrite {
     init(_ call: borrowing Invocation, keyIndex: Int) throws(CommandError) {
         self.keyIndex = keyIndex
         path = try call.path(keyIndex + 1)
-        value = try ParsedValue(text: call.arguments[keyIndex + 2])
+        value = try ParsedValue(text: call.arguments[keyIndex + 2], grant: call.grant)
         try value.requireStorable()
         try call.requireMemory(valueBytes: value.packed.count)
     }

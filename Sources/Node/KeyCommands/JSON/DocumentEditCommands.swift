@@ -184,7 +184,9 @@ private func appendToString(_ call: inout Invocation) throws(CommandError) {
 
 extension Invocation {
     fileprivate func values(from first: Int) throws(CommandError) -> [ParsedValue] {
-        try (first..<arguments.count).map { (index) throws(CommandError) in try ParsedValue(text: arguments[index]) }
+        try (first..<arguments.count).map { (index) throws(CommandError) in
+            try ParsedValue(text: arguments[index], grant: grant)
+        }
     }
 }
 

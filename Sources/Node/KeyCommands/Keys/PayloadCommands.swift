@@ -88,7 +88,7 @@ extension DumpPayload {
             return .quota(image)
         }
         if form.type == .json {
-            guard let document = ParsedValue(parts: parts.view) else { throw badFormat }
+            guard let document = try ParsedValue(parts: parts.view, grant: call.grant) else { throw badFormat }
             return .document(document)
         }
         return .collection(form.type, partsPerElement: form.partsPerElement, parts)
