@@ -67,6 +67,7 @@ public final class HugePages: @unchecked Sendable {
         defer { lock.unlock() }
         let length = Self.spanBytes(for: bytes)
         counts.inUseBytes += length
+        simulated?.noteAllocation(changeBytes: length)
         if length > Self.spanBytesMax {
             counts.reservedBytes += length
             return Self.map(length, alignment: Self.hugePageBytes)
@@ -88,6 +89,7 @@ public final class HugePages: @unchecked Sendable {
         lock.lock()
         defer { lock.unlock() }
         counts.inUseBytes -= length
+        simulated?.noteAllocation(changeBytes: -length)
         if length > Self.spanBytesMax {
             counts.reservedBytes -= length
             simulated?.noteMapping(at: base, bytes: nil)

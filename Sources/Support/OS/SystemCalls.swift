@@ -20,8 +20,10 @@ public protocol SystemCalls: AnyObject {
     func exit(_ status: Int32) -> Never
     func openSignals() -> Int32
     func nextSignal() -> Int32
-    /// The memory that the process is told it has. All simulated processes share the real one.
+    /// All simulated processes share the real one, so the simulator counts what each has allocated.
     var residentBytes: Int { get }
+    /// For memory that does not come from malloc.
+    func noteAllocation(changeBytes: Int)
     /// The memory is real, and the simulator frees it when the process ends. Nil means that it has been unmapped.
     func noteMapping(at base: UnsafeMutableRawPointer, bytes: Int?)
 

@@ -51,13 +51,13 @@ import Testing
             }
             cluster.ask(cluster[1], "SET k v")
             cluster.expect(enforcedMegabytes() == 773, "the limit of the data is \(enforcedMegabytes())")
-            cluster[1].process?.residentBytes = 970 << 20
+            cluster[1].process?.residentBytesMin = 970 << 20
             cluster.pass(milliseconds: 300)
             cluster.expect(milliseconds(of: "GET k") < 50, "a read waits")
             cluster.expect(500...1200 ~= milliseconds(of: "SET k w"), "a write does not wait, or for too long")
             cluster.expect(milliseconds(of: "DEL k") < 50, "writes still wait")
             cluster.expect(enforcedMegabytes() < 600, "the data may take \(enforcedMegabytes())")
-            cluster[1].process?.residentBytes = 0
+            cluster[1].process?.residentBytesMin = 0
             cluster.pass(milliseconds: 300)
             cluster.expect(enforcedMegabytes() == 773, "the limit of the data stays at \(enforcedMegabytes())")
         }
@@ -66,7 +66,7 @@ import Testing
     @Test("A cache that keeps growing takes no data from clients or peers, and catches up later") func fullProcess() {
         simulate(Layout(regions: [2], options: ["memory-limit=1gb", "maxmemory-policy=allkeys-lru"])) { cluster in
             cluster.ask(cluster[1], "MSET kept v deleted v")
-            cluster[1].process?.residentBytes = 1000 << 20
+            cluster[1].process?.residentBytesMin = 1000 << 20
             cluster.pass(milliseconds: 1500)
             cluster.expect("SET k v", at: 1, gives: "OOM")
             cluster.expect("DEL deleted", at: 1, gives: "1")
@@ -75,7 +75,7 @@ import Testing
             cluster.expect("EXISTS kept large", at: 1, gives: "1")
             cluster.expect(cluster.ask(cluster[2], "A2.HEALTH").leaves.contains("merge-stalled"), "there is no finding")
             cluster.expect("CONFIG SET memory-limit 900mb", at: 1, gives: "ERR")
-            cluster[1].process?.residentBytes = 0
+            cluster[1].process?.residentBytesMin = 0
             cluster.awaitEqualData(milliseconds: 60_000)
             cluster.expect("EXISTS kept large deleted", at: 1, gives: "2")
         }
@@ -117,6 +117,68 @@ import Testing
             }
             let smallKeys = (0..<1200).map { "1:\($0)" }.joined(separator: " ")
             cluster.expect("EXISTS \(smallKeys)", at: 1, gives: "1200")
+        }
+    }
+
+    @Test("A few large keys with a TTL among many small ones let a node take partitions") func fewLargeVolatileKeys() {
+        simulate(Layout(regions: [3], copies: 2, options: ["maxmemory=4mb", "maxmemory-policy=volatile-ttl"])) {
+            cluster in
+            // All keys of a tag are in one partition, where a sample finds only the small ones.
+            for tag in 0..<12 {
+                _ = cluster.ask(cluster[1], (0..<300).map { ["SET", "{\(tag)}\($0)", "v", "EX", "9000"] })
+                cluster.ask(cluster[1], "SET {\(tag)}large \(String(repeating: "v", count: 400_000)) EX 5000")
+            }
+            cluster.leave(cluster[3], losesPower: false)
+            cluster.expect(!cluster.nodes.contains { $0.hasLogged("so it does not take") }, "a move waits for memory")
+        }
+    }
+
+    @Test("The index of strong keys counts before the next write is admitted") func strongIndex() {
+        simulate(Layout(regions: [1], hasKeyspace: true, options: ["maxmemory=2mb"])) { cluster in
+            cluster.ask(cluster[1], "FT.CREATE words PREFIX 1 s: SCHEMA text TEXT")
+            cluster.pass(milliseconds: 1000)
+            let writes = (0..<1500).map { key in
+                ["HSET", "s:\(key)", "text", (0..<100).map { "w\(key)x\($0)" }.joined(separator: " ")]
+            }
+            cluster.expect(cluster.client(1).run(writes).contains(where: \.isError), "all writes fit")
+            cluster.pass(milliseconds: 5000)
+            let usedBytes = cluster.info(cluster[1], "memory").integer("used_memory") ?? .max
+            cluster.expect(usedBytes < 5 << 19, "the data takes \(usedBytes) bytes")
+        }
+    }
+
+    @Test("The resident size of a simulated node follows what it allocates")
+    func residentSize() {
+        simulate(Layout(regions: [2], memoryLimitMegabytes: 200)) { cluster in
+            func megabytes() -> Int64 { (cluster.info(cluster[2], "memory").integer("used_memory_rss") ?? 0) >> 20 }
+            let empty = megabytes()
+            for key in 0..<60 { cluster.ask(cluster[1], "SET \(key) " + String(repeating: "v", count: 400_000)) }
+            cluster.wait { 22...40 ~= megabytes() - empty ? nil : "it grows from \(empty) to \(megabytes()) MB" }
+            cluster.ask(cluster[1], "FLUSHALL")
+            cluster.wait { megabytes() - empty < 16 ? nil : "it falls only to \(megabytes()) MB from \(empty)" }
+        }
+    }
+
+    @Test("A resync of one large partition takes only the memory that it is granted") func resyncOfOneTag() {
+        simulate(Layout(regions: [2], memoryLimitMegabytes: 200)) { cluster in
+            func grantedBytes() -> Int {
+                Int(cluster.info(cluster[2], "memory").integer("a2_memory_granted_total") ?? 0)
+            }
+            cluster.ask(cluster[1], "DEBUG POPULATE 80000 {tag}")
+            cluster.awaitEqualData(milliseconds: 60_000)
+            cluster.setLinks(of: 1, "BLOCK")
+            cluster.ask(cluster[1], "FLUSHALL")
+            // The log no longer has the deletions afterwards.
+            for _ in 0..<4 {
+                _ = cluster.ask(cluster[1], (0..<10).map { _ in ["SET", "k", String(repeating: "v", count: 100_000)] })
+                cluster.ask(cluster[1], "SAVE")
+            }
+            cluster.checkPeakMemory(of: cluster[2])
+            let before = (cluster[2].process?.residentBytes ?? 0) - grantedBytes()
+            cluster.setLinks(of: 1, "UP")
+            cluster.awaitEqualData(milliseconds: 60_000)
+            let ungrantedBytes = cluster.checkPeakMemory(of: cluster[2]) - before - grantedBytes()
+            cluster.expect(ungrantedBytes < 6 << 20, "the node has taken \(ungrantedBytes >> 20) MB without a grant")
         }
     }
 

@@ -25,7 +25,9 @@ extension SimProcess {
     private func file(_ descriptor: Int32) -> DiskFile { files[descriptor]?.file ?? DiskFile(number: -1) }
 
     private func result(of call: () throws -> Int) -> Int {
-        do { return try call() } catch { return -Int((error as? StorageError)?.errno ?? EIO) }
+        inKernel {
+            do { return try call() } catch { return -Int((error as? StorageError)?.errno ?? EIO) }
+        }
     }
 
     private func status(of call: () throws -> Void) -> Int32 {

@@ -1,5 +1,6 @@
 /// A process on a simulated machine: its threads, its descriptors, and the system calls that `OS` passes to it.
 import A2Base
+import A2CFibers
 import A2OS
 import A2Storage
 import Glibc
@@ -11,9 +12,11 @@ public final class SimMachine {
     /// Mounted at `SimStore.path`.
     public var store: SimStore?
     public var coreCount = 1
-    /// These two apply to the processes that start afterwards.
+    /// These three apply to the processes that start afterwards.
     public var environment: [String: String] = [:]
     public var hasSmallLimits = false
+    /// See `SimProcess.residentBytes`. The sizes of malloc's blocks vary, so such a run may not replay exactly.
+    public var countsMemory = false
     public var syncMicroseconds = 500
     /// A sync of a path with this prefix takes that much longer.
     public var slowSync: (path: String, microseconds: Int)?
@@ -77,6 +80,7 @@ public final class SimProcess: SystemCalls {
     private var mappedBytes: [UnsafeMutableRawPointer: Int] = [:]
     private var pendingSignals: [Int32] = []
     private let signalEvent: SimEvent
+    private let account: UnsafeMutablePointer<a2_account>?
 
     public static let unixStartMilliseconds: Int64 = 1_800_000_000_000
 
@@ -86,11 +90,15 @@ public final class SimProcess: SystemCalls {
         environment = machine.environment
         scheduler = machine.network.scheduler
         signalEvent = SimEvent(scheduler)
+        account = machine.countsMemory ? .allocate(capacity: 1) : nil
+        account?.initialize(to: a2_account(bytes: Self.programBytes, peak_bytes: Self.programBytes))
         machine.lacksDescriptors = false
         hooks.hasSmallLimits = machine.hasSmallLimits
         machine.network.machinesWithoutPower.remove(machine.number)
         _ = startThread(name: "main", stackBytes: 8 << 20) { [self] in exit(main()) }
     }
+
+    deinit { account?.deallocate() }
 
     // MARK: From outside
 
@@ -147,6 +155,7 @@ public final class SimProcess: SystemCalls {
     public func startThread(name: String, stackBytes: Int, _ body: @escaping () -> Void) -> Int {
         let thread = SimThread(
             number: scheduler.nextNumber(), name: name, stackBytes: stackBytes, hooks: hooks, body: body)
+        thread.account = account
         threads.append(thread)
         scheduler.wake(thread)
         return thread.number
@@ -188,7 +197,28 @@ public final class SimProcess: SystemCalls {
         return pendingSignals.isEmpty ? 0 : pendingSignals.removeFirst()
     }
 
-    public var residentBytes = 0
+    // MARK: Memory
+
+    /// The code, libraries and stacks of a real node.
+    private static let programBytes = 35 << 20
+
+    /// A fault sets it, for memory that something other than the node's own allocations has taken.
+    public var residentBytesMin = 0
+
+    /// What the process has allocated, if its machine `countsMemory`.
+    public var residentBytes: Int { max(account?.pointee.bytes ?? 0, residentBytesMin) }
+
+    /// Returns the most that was allocated since the last call.
+    public func takePeakBytes() -> Int { account.map { exchange(&$0.pointee.peak_bytes, with: $0.pointee.bytes) } ?? 0 }
+
+    public func noteAllocation(changeBytes: Int) { if let account { a2_account_add(account, changeBytes) } }
+
+    /// The contents of sockets and files are not the memory of the process.
+    func inKernel<Result>(_ body: () -> Result) -> Result {
+        let account = a2_account_exchange(nil)
+        defer { a2_account_exchange(account) }
+        return body()
+    }
 
     public func noteMapping(at base: UnsafeMutableRawPointer, bytes: Int?) { mappedBytes[base] = bytes }
 
@@ -201,8 +231,10 @@ public final class SimProcess: SystemCalls {
     }
 
     public func close(_ descriptor: Int32) -> Int32 {
-        if let (file, path) = files.removeValue(forKey: descriptor) { disk(of: path).close(file) }
-        pollables.removeValue(forKey: descriptor)?.close()
+        inKernel {
+            if let (file, path) = files.removeValue(forKey: descriptor) { disk(of: path).close(file) }
+            pollables.removeValue(forKey: descriptor)?.close()
+        }
         return 0
     }
 
@@ -286,14 +318,16 @@ public final class SimProcess: SystemCalls {
     }
 
     public func receive(_ descriptor: Int32, into bytes: UnsafeMutableRawPointer, count: Int, consumes: Bool) -> Int {
-        let received = socket(descriptor)?.receive(into: bytes, count: count, consumes: consumes) ?? Int(-EBADF)
+        let received = inKernel {
+            socket(descriptor)?.receive(into: bytes, count: count, consumes: consumes) ?? Int(-EBADF)
+        }
         scheduler.current.excuse(inputBytes: max(received, 0))
         return received
     }
 
     public func send(_ descriptor: Int32, parts: [UnsafeRawBufferPointer]) -> Int {
         defer { scheduler.preemptSometimes() }
-        return socket(descriptor)?.send(parts) ?? Int(-EBADF)
+        return inKernel { socket(descriptor)?.send(parts) ?? Int(-EBADF) }
     }
 
     public func shutdown(_ descriptor: Int32, includesInput: Bool) -> Int32 {

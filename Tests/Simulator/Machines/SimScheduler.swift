@@ -87,7 +87,9 @@ public final class SimScheduler {
         SimulationHooks.current = thread.hooks
         let visitsBefore = a2_visits().pointee
         swap(&a2_current_activity().pointee, &thread.activity)
+        a2_account_exchange(thread.account)
         a2_fiber_resume(fiber)
+        thread.account = a2_account_exchange(nil)
         swap(&a2_current_activity().pointee, &thread.activity)
         thread.visitsInTurn += Int(a2_visits().pointee - visitsBefore)
         thread.visitsInLongestTurn = max(thread.visitsInLongestTurn, thread.visitsInTurn)
@@ -132,6 +134,8 @@ final class SimThread {
     fileprivate var visitsInTurn = 0
     fileprivate(set) var visitsInLongestTurn = 0
     var hasEndedTurn = false
+    /// Nil while the thread is in the simulated kernel, or if its process does not count its memory.
+    var account: UnsafeMutablePointer<a2_account>?
     var joiner: SimThread?
     private(set) var hasReturned = false
     fileprivate(set) var waitCount = 0

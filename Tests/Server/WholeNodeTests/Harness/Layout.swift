@@ -19,6 +19,8 @@ struct Layout: Sendable {
     var hasSecret = false
     /// The nodes read the format level that only test builds have, so the operator can raise it.
     var readsNextFormat = false
+    /// The memory-limit of the nodes. Their resident size is what they have allocated, and none may pass the limit.
+    var memoryLimitMegabytes: Int?
     var options: [String] = []
     /// This node has no clients, and so no writes of its own.
     var standbyNode: Int?

@@ -155,23 +155,31 @@ extension SimulatedCluster {
 
     // MARK: Memory
 
+    /// Fails where the kernel would have killed the node. Returns its peak since the last check.
+    @discardableResult
+    func checkPeakMemory(of node: SimulatedNode) -> Int {
+        guard let limit = layout.memoryLimitMegabytes, let peakBytes = node.process?.takePeakBytes() else { return 0 }
+        expect(peakBytes <= limit << 20, "node \(node.id) has taken \(peakBytes >> 20) MB of \(limit)")
+        return peakBytes
+    }
+
     /// The memory creeps up, which makes the node wait again and again.
     func pressMemory(of node: SimulatedNode, milliseconds: Int) {
         disturbing(.memoryLimit, [node]) {
             let limitBytes = Int(info(node, "memory").integer("a2_memory_limit") ?? 0)
-            node.process?.residentBytes = limitBytes - limitBytes / 19
+            node.process?.residentBytesMin = limitBytes - limitBytes / 19
             pass(milliseconds: min(milliseconds, 1500))
-            node.process?.residentBytes += limitBytes / 100
+            node.process?.residentBytesMin += limitBytes / 100
             lasting(milliseconds: max(milliseconds - 1500, 0))
-            node.process?.residentBytes = 0
+            node.process?.residentBytesMin = 0
         }
     }
 
     func fillProcess(of node: SimulatedNode, milliseconds: Int) {
         disturbing(.memoryLimit, [node]) {
-            node.process?.residentBytes = Int(info(node, "memory").integer("a2_memory_limit") ?? 0) / 100 * 99
+            node.process?.residentBytesMin = Int(info(node, "memory").integer("a2_memory_limit") ?? 0) / 100 * 99
             lasting(milliseconds: 1200 + milliseconds)
-            node.process?.residentBytes = 0
+            node.process?.residentBytesMin = 0
         }
     }
 

@@ -118,6 +118,7 @@ final class SimulatedCluster {
         cluster.clients = SimProcess(on: SimMachine(number: 0, cluster.network)) {
             cluster.found()
             body(cluster)
+            for node in cluster.nodes { cluster.checkPeakMemory(of: node) }
             cluster.scheduler.isStopped = true
             return 0
         }
@@ -209,6 +210,7 @@ final class SimulatedCluster {
         let node = SimulatedNode(SimMachine(number: nodes.count + 1, network), region: region)
         node.machine.store = store
         node.machine.hasSmallLimits = layout.hasSmallLimits
+        node.machine.countsMemory = layout.memoryLimitMegabytes != nil
         if layout.readsNextFormat { node.machine.environment["A2TEST_NEXT_RELEASE"] = "1" }
         node.machine.coreCount = pick([1, 2])
         node.machine.syncMicroseconds = pick([300, 300, 3000])
@@ -252,12 +254,14 @@ final class SimulatedCluster {
             options += ["tier-dir=/data/tier", "tier-size=4mb", "maxmemory=1gb"]
         }
         if let policy = layout.evictionPolicy { options += ["maxmemory=4mb", "maxmemory-policy=\(policy)"] }
+        if let limit = layout.memoryLimitMegabytes { options.append("memory-limit=\(limit)mb") }
         if layout.hasSecret { options += ["peer-secret-file=/secret", "peer-key-file=/key", "peer-plaintext"] }
         return (options + layout.options + node.options).map { "--" + $0 }
     }
 
     func start(_ node: SimulatedNode) {
         note("node \(node.id) starts")
+        checkPeakMemory(of: node)
         node.startMilliseconds = nowMilliseconds
         node.returnMilliseconds = nowMilliseconds
         if members.count < 3 { guarantees.startsWithoutThirdClock.append(nowMilliseconds) }
