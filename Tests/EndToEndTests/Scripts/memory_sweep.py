@@ -241,11 +241,14 @@ def granted():
             before.append(status_bytes(member, "VmRSS"))
         claimed = -int(info(node, "memory").get("a2_memory_granted_total", 0))
         reply = ask(node, words, ["WAIT", 1, 0])
+        # A snapshot in the background would be charged to a later call.
+        if call.name == "bgsave":
+            node.call("SAVE")
         claimed += int(info(node, "memory").get("a2_memory_granted_total", 0))
         # The buffers of a client are counted as its own memory, and double when they grow.
         claimed += 2 * node.transferred_bytes
         # a2-limits(7) names the copy of a string, and the interpreter has its share.
-        claimed += (call.key_type == "string" and call.key_count > 0 or call.name in ("save", "a2.digest")) * 60 * ELEMENTS
+        claimed += (call.key_type == "string" and call.key_count > 0 or call.name in ("save", "bgsave", "a2.digest")) * 60 * ELEMENTS
         claimed += call.name.startswith("eval") * int(re.search(r"scripts=(\d+)", info(node, "memory")["a2_memory_shares"])[1])
         growth = [status_bytes(member, "VmHWM") - bytes >> 20 for member, bytes in zip(nodes, before)]
         if max(growth) > SLACK_MB // 2:
