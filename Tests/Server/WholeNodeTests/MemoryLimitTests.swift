@@ -164,7 +164,7 @@ import Testing
             func grantedBytes() -> Int {
                 Int(cluster.info(cluster[2], "memory").integer("a2_memory_granted_total") ?? 0)
             }
-            cluster.ask(cluster[1], "DEBUG POPULATE 80000 {tag}")
+            cluster.ask(cluster[1], "DEBUG POPULATE 160000 {tag}")
             cluster.awaitEqualData(milliseconds: 60_000)
             cluster.setLinks(of: 1, "BLOCK")
             cluster.ask(cluster[1], "FLUSHALL")
@@ -173,6 +173,8 @@ import Testing
                 _ = cluster.ask(cluster[1], (0..<10).map { _ in ["SET", "k", String(repeating: "v", count: 100_000)] })
                 cluster.ask(cluster[1], "SAVE")
             }
+            // The buffers of the earlier work are freed meanwhile.
+            cluster.pass(milliseconds: 2000)
             cluster.checkPeakMemory(of: cluster[2])
             let before = (cluster[2].process?.residentBytes ?? 0) - grantedBytes()
             cluster.setLinks(of: 1, "UP")
