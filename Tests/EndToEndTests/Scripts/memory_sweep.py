@@ -242,8 +242,7 @@ def granted():
         claimed = -int(info(node, "memory").get("a2_memory_granted_total", 0))
         reply = ask(node, words, ["WAIT", 1, 0])
         # A snapshot in the background would be charged to a later call.
-        if call.name == "bgsave":
-            node.call("SAVE")
+        until(lambda: str(info(node, "persistence")["rdb_bgsave_in_progress"]) == "0")
         claimed += int(info(node, "memory").get("a2_memory_granted_total", 0))
         # The buffers of a client are counted as its own memory, and double when they grow.
         claimed += 2 * node.transferred_bytes
