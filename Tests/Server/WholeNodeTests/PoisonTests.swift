@@ -21,25 +21,38 @@ extension SimulatedCluster {
     }
 
     /// In a cluster of two, node 2 has just skipped a write that replaces the value old of the key k.
-    fileprivate func skipWriteWithoutRepair() -> SimulatedNode {
-        _ = ask(self[1], ["SET k old", "WAIT 1 0"].map(\.words))
+    fileprivate func skipWriteWithoutRepair(
+        setup: [String] = ["SET k old"], _ commands: [String] = ["SET k poison"]
+    ) -> SimulatedNode {
+        _ = ask(self[1], (setup + ["WAIT 1 0"]).map(\.words))
         plant("poison")
         let node = self[2]
         isSupervising = true
         node.allowedErrors.append((["crashed"], .max))
-        ask(self[1], "SET k poison")
+        _ = ask(self[1], commands.map(\.words))
         for isLast in [false, true] {
             wait { node.process?.state == .running ? "the node does not crash" : nil }
             if !isLast { start(node) }
         }
         node.options = [remedy(of: node) ?? ""]
         // The node's turn to repair has just ended.
-        while unixMilliseconds % 4000 / 100 != 31 { pass(milliseconds: 10) }
+        while unixMilliseconds % Int64(2000 * nodes.count) / 100 != 31 { pass(milliseconds: 10) }
         var hasSkipped = false
         onProbe = { _, name in hasSkipped = hasSkipped || name == "a frame is skipped" }
         start(node)
         wait { hasSkipped ? nil : "nothing is skipped" }
         return node
+    }
+
+    /// Node 1 runs the commands after node 2 has written its repair, and before that has arrived.
+    fileprivate func askDuringRepair(_ commands: [String]) {
+        var hasRepaired = false
+        onProbe = { _, name in hasRepaired = hasRepaired || name == "the keys of a skipped frame are written anew" }
+        delaying([network.path(from: 2, to: 1)], microseconds: 100_000) {
+            for _ in 0..<2000 where !hasRepaired { pass(milliseconds: 10) }
+            expect(hasRepaired, "nothing is repaired")
+            _ = ask(self[1], commands.map(\.words))
+        }
     }
 
     fileprivate func crashDecoder(on text: String) {
@@ -209,6 +222,63 @@ extension SimulatedCluster {
         }
     }
 
+    @Test(
+        "A removal that is concurrent with the repair holds",
+        arguments: [
+            ("SET k old", "SET k new", "DEL k", "EXISTS k", "0"),
+            ("SET k old", "SET k new", "FLUSHDB", "EXISTS k", "0"),
+            ("HSET k a 1 b 2", "HSET k a 3", "HDEL k a", "HKEYS k", "b"),
+            ("HSET k a 1 b 2", "HSET k a 3", "DEL k", "EXISTS k", "0"),
+            ("SADD k a b", "PEXPIRE k 900000", "SREM k a", "SMEMBERS k", "b"),
+        ])
+    func removalDuringRepair(setup: String, write: String, removal: String, read: String, expected: String) {
+        simulate(Layout(regions: [2])) { cluster in
+            _ = cluster.skipWriteWithoutRepair(setup: [setup], ["MULTI", write, "SET {k}m poison", "EXEC"])
+            cluster.askDuringRepair([removal])
+            cluster.pass(milliseconds: 2000)
+            cluster.awaitEqualData()
+            cluster.expect(read, at: 1, gives: expected)
+        }
+    }
+
+    @Test("The repair of a queue delivers no other job again", arguments: [[], ["RPUSH k a"]])
+    func busyQueue(setup: [String]) {
+        simulate(Layout(regions: [2])) { cluster in
+            _ = cluster.skipWriteWithoutRepair(setup: setup, ["RPUSH k poison", "RPUSH k b c d"])
+            cluster.askDuringRepair(["RPOP k"])
+            for _ in 0..<100 {
+                cluster.expect(!cluster.ask(cluster[1], "LRANGE k 0 -1").leaves.contains("d"), "the job is back")
+                cluster.pass(milliseconds: 10)
+            }
+            cluster.awaitEqualData()
+            cluster.expect("LRANGE k 0 -1", at: 1, gives: setup.isEmpty ? "b c" : "a b c")
+        }
+    }
+
+    @Test(
+        "A skipped increment does not count, although its author goes on counting",
+        arguments: [("INCRBY k N", "GET k"), ("HINCRBY k f N", "HGET k f"), ("ZINCRBY k N m", "ZSCORE k m")],
+        [false, true])
+    func continuedCounter(commands: (add: String, read: String), isDuringRepair: Bool) {
+        func add(_ amount: Int) -> String {
+            commands.add.words.map { $0 == "N" ? "\(amount)" : $0 }.joined(separator: " ")
+        }
+        simulate(Layout(regions: [isDuringRepair ? 3 : 2])) { cluster in
+            // A run of increments ends once all members have it.
+            if isDuringRepair { cluster.stop(cluster[3]) }
+            let later = isDuringRepair ? [] : [add(100)]
+            _ = cluster.skipWriteWithoutRepair(
+                setup: [], [add(1), "MULTI", add(10), "SET {k}m poison", "EXEC"] + later)
+            if isDuringRepair { cluster.askDuringRepair([add(100)]) }
+            cluster.pass(milliseconds: 10_000)
+            cluster.poison = nil
+            if isDuringRepair { cluster.start(cluster[3]) }
+            cluster.awaitReady(cluster.nodes)
+            cluster.awaitEqualData()
+            cluster.expect(commands.read, at: 1, gives: "101")
+        }
+    }
+
     @Test("An undo through the author leaves the write out too, even if no other node is up") func undoAtAuthor() {
         simulate(Layout(options: ["snapshot-keep-hours=1"])) { cluster in
             cluster.ask(cluster[1], "HSET h f old")
@@ -251,6 +321,29 @@ extension SimulatedCluster {
             }
             let count = take()
             cluster.expect(count == 9, "\(count) of 9 tokens were left")
+        }
+    }
+
+    @Test("The only member returns no token of a write that it cannot decode") func opaqueQuota() {
+        simulate(Layout(regions: [1])) { cluster in
+            let node = cluster[1]
+            func take(_ key: String) -> Bool { cluster.client(1).call("QUOTATAKE 1 \(key)").leaves.first == "0" }
+            _ = cluster.ask(node, ["QUOTASET {a}q 12 0", "QUOTASET {a}r 3 3600000", "QUOTASET {b}q 1 0"].map(\.words))
+            cluster.plant("poison")
+            cluster.crashDecoder(on: "poison")
+            cluster.followingRemedies {
+                let takes = ["QUOTATAKE 1 {a}q AMOUNT 12", "QUOTATAKE 1 {a}r AMOUNT 3"]
+                _ = cluster.ask(node, (["MULTI"] + takes + ["SET {a}m poison", "EXEC"]).map(\.words))
+                cluster.pass(milliseconds: 100)
+                cluster.killAndStart(node)
+            }
+            cluster.expect(!take("{a}q") && !take("{a}r"), "a token is spent twice")
+            cluster.expect(take("{b}q"), "the budget of another partition is lost")
+            cluster.expect(node.hasLogged("the budget {a}q of database 0 is emptied"), "the budget is not named")
+            cluster.ask(node, "INCRBY {a}q 1")
+            cluster.restart(node)
+            cluster.pass(milliseconds: 5000)
+            cluster.expect(take("{a}q") && !take("{a}q"), "the refill does not hold")
         }
     }
 

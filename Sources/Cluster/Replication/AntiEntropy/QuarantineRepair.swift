@@ -3,8 +3,8 @@
 /// Of two concurrent repairs one wins, and the increments that only the other has seen would be lost. So the members take
 /// turns by the clock, and the first repair that arrives makes the others unnecessary.
 ///
-/// A repair also undoes the removals that its node has not seen. So that node first catches up with its peers, after the skip
-/// and after each new link. It waits while it has no link at all, since nobody would receive the repair.
+/// A repair undoes the removals that its node has not seen, until they arrive. So that node first catches up with its peers,
+/// after the skip and after each new link. It waits while it has no link at all, since nobody would receive the repair.
 import A2Backlog
 import A2Base
 import A2CRDT
@@ -14,6 +14,7 @@ import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2PeerWire
+import A2RESP
 
 final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
     let network: PeerNetwork
@@ -42,18 +43,37 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
 
     func tick(_ now: Moment) {
         if now.monotonicMilliseconds >= adoptionMilliseconds { adoptRepairsOfPeers(now) }
+        let overtaken = node.quarantine.overtakenPartitions
+        for partition in overtaken { replicator.executor.withdrawRepairs(in: partition) }
         let repairs = node.quarantine.repairs
-        dueMilliseconds = repairs.isEmpty ? .max : now.monotonicMilliseconds + Self.pollMilliseconds
+        dueMilliseconds =
+            repairs.isEmpty && overtaken.isEmpty ? .max : now.monotonicMilliseconds + Self.pollMilliseconds
         guard !repairs.isEmpty else { return }
         let hasCurrentValues = catchUp(before: Set(repairs.map(\.culprit).filter(\.isWrite)))
         guard hasTurn(now), !node.isStarting, isInService else { return }
         for (culprit, partition, targets) in repairs
-        where (hasCurrentValues || !culprit.isWrite)
+        where (hasCurrentValues || !culprit.isWrite) && writeOffBudgets(in: partition, now)
             && replicator.executor.repair(culprit, in: partition, targets: targets)
         {
             probe("the keys of a skipped frame are written anew")
             log(.notice, "\(culprit) is left out, and " + describeRepair(of: targets))
         }
+    }
+
+    /// A node with peers gives up its shares instead. The only member has all tokens, and cannot know how many are left.
+    private func writeOffBudgets(in partition: Int, _ now: Moment) -> Bool {
+        guard node.quotas.roster.members.count == 1, node.quarantine.hasUnknownSpending(in: partition) else {
+            return true
+        }
+        let budgets = replicator.executor.emptyBudgets(in: partition, steadyMilliseconds: now.monotonicMilliseconds)
+        for budget in budgets ?? [] {
+            log(
+                .warning,
+                "the budget \(Quoting.word(budget.key)) of database \(budget.database) is emptied, because the "
+                    + "skipped write may have spent its tokens. Compare it with your stock, and refill it with INCRBY"
+            )
+        }
+        return budgets != nil
     }
 
     private func adoptRepairsOfPeers(_ now: Moment) {

@@ -49,8 +49,10 @@ extension QuotaExchange {
             node.quotas.noteUnbookedUse(steady: now.monotonicMilliseconds)
         }
         // An operator who restores the only node has accepted the rollback.
-        if shares.meters == .lostWithLog && replicator.recovery.hadPeers || shares.meters == .spendingSkipped {
+        if shares.meters == .lostWithLog && replicator.recovery.hadPeers { noteLoss(now) }
+        if case .spendingSkipped(let unixMilliseconds) = shares.meters {
             noteLoss(now)
+            shares.roster.shareRest = rest(since: unixMilliseconds, now)
         }
         if (0..<Slots.partitionCount).contains(where: { replicator.executor.hasQuotaLedgers($0) }) {
             node.quotas.isUsed.store(true, ordering: .relaxed)

@@ -209,6 +209,7 @@ public struct Partition: ~Copyable {
 
     /// Adopts the node's cuts and fences. Cells that can settle now wait for `settleWhatIsStable`.
     public mutating func adopt(cut: Stamp, settleCut: Stamp, fences: VersionVector) {
+        let settleCut = quarantine?.admits(settleCut: settleCut, in: index) == false ? .zero : settleCut
         causal.adopt(cut: cut, settleCut: settleCut, fences: fences)
         resurrectedKeys.settle(settleCut)
         claims.trim(upTo: cut)

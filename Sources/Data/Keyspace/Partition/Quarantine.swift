@@ -36,6 +36,11 @@ public final class Quarantine: Sendable {
         /// Decoding the frame has crashed the node too, so only anti-entropy can find its keys.
         var isOpaque = false
         var unsavedRecords: [UInt8]?
+        /// Those of the skipped frame, until the repair ends.
+        var records: [Target: [SkippedRecord]] = [:]
+        /// The keys that this process has repaired, until all members have received that.
+        var rewrites: [Target: Rewrite] = [:]
+        var overtaken: [OvertakenRemoval] = []
         var mayHaveSpent = false
         /// A peer has reported the repair, and `takeAdopted` has not been called since.
         var isJustAdopted = false
@@ -48,7 +53,7 @@ public final class Quarantine: Sendable {
 
     private func change<Result>(_ body: (inout [Choice]) -> Result) -> Result {
         choices.withLock { choices in
-            defer { hasRepairs.store(choices.contains { $0.progress.targets != nil }, ordering: .relaxed) }
+            defer { hasRepairs.store(choices.contains(where: \.hasWork), ordering: .relaxed) }
             return body(&choices)
         }
     }
@@ -123,6 +128,11 @@ public final class Quarantine: Sendable {
         choices.withLock { $0.contains { $0.isOpaque && $0.partition == partition } }
     }
 
+    /// Whether a skipped write may have spent tokens of the partition's budgets, and its repair is still to come.
+    public func hasUnknownSpending(in partition: Int) -> Bool {
+        choices.withLock { $0.contains { $0.partition == partition && $0.mayHaveSpent && $0.progress.targets != nil } }
+    }
+
     /// Call for each partition before anything is loaded into it.
     public func watch(_ partition: UnsafeMutablePointer<Partition>) {
         let index = partition.pointee.index
@@ -151,9 +161,14 @@ public final class Quarantine: Sendable {
         }
         let dropping = choices.filter { $0.dropsWrites(at: frame.stamp) }
         let cured = choices.filter { $0.isCuredByClears(of: frame) }
-        if dropping.isEmpty, cured.isEmpty { return nil }
+        let repaired = choices.filter { !$0.rewrites.isEmpty }
+        if dropping.isEmpty, cured.isEmpty, repaired.isEmpty { return nil }
         let (decoded, isWhole) = Self.decode(records)
         guard isWhole else { return nil }
+        for choice in repaired {
+            let removals = decoded.flatMap { choice.overtakenRemovals(in: $0, of: frame) }
+            if !removals.isEmpty { update(choice.culprit) { $0.overtaken += removals } }
+        }
         let cleared = decoded.compactMap(Target.init(clearedBy:))
         for choice in cured { remove(cleared, from: choice.culprit) }
         var rest = ByteBuffer()
@@ -203,8 +218,14 @@ public final class Quarantine: Sendable {
         // To write a quota anew could return tokens. Anti-entropy makes the copies of its rule equal.
         var seen: Set<Target> = []
         let targets = all.filter { !$0.isOfQuota && seen.insert($0).inserted }
+        var skipped: [Target: [SkippedRecord]] = [:]
+        for (target, record) in zip(all, decoded) {
+            guard case .key(let cell, let delta) = record else { continue }
+            skipped[target, default: []].append(SkippedRecord(cell: cell, increment: delta.increment))
+        }
         update(culprit) {
             $0.progress = .repairing(targets)
+            $0.records = skipped
             $0.unsavedRecords = records.array
             $0.mayHaveSpent = !isWhole
         }
@@ -238,10 +259,10 @@ public final class Quarantine: Sendable {
         }
     }
 
-    /// The authors of skipped frames that may have spent tokens of a quota.
-    public var possibleSpenders: [Replica] {
+    /// The skipped frames that may have spent tokens of a quota.
+    public var possibleSpendings: [Stamp] {
         choices.withLock { $0 }.compactMap { choice in
-            if choice.mayHaveSpent, case .write(_, let stamp) = choice.culprit { stamp.replica } else { nil }
+            if choice.mayHaveSpent, case .write(_, let stamp) = choice.culprit { stamp } else { nil }
         }
     }
 
@@ -273,7 +294,48 @@ public final class Quarantine: Sendable {
     /// For a key, `stamp` is that of its deletion. For a write, it is the partition's latest after the repair. `position` is
     /// after all frames of the repair in the backlog.
     public func finishRepair(of culprit: Culprit, stamp: Stamp, position: UInt64) {
-        update(culprit) { $0.progress = .repaired(stamp, position: position) }
+        update(culprit) { choice in
+            choice.progress = .repaired(stamp, position: position)
+            choice.records = [:]
+        }
+    }
+
+    public func records(of target: Target, in culprit: Culprit) -> [SkippedRecord] {
+        choices.withLock { $0.first { $0.culprit == culprit }?.records[target] ?? [] }
+    }
+
+    public func note(_ rewrite: Rewrite, of target: Target, for culprit: Culprit) {
+        update(culprit) { $0.rewrites[target] = rewrite }
+    }
+
+    /// The partitions in which a removal has met a repair.
+    public var overtakenPartitions: [Int] {
+        guard hasRepairs.load(ordering: .relaxed) else { return [] }
+        return choices.withLock { $0.filter { !$0.overtaken.isEmpty }.map(\.partition) }
+    }
+
+    /// Calls `withdraw` for each removal that has met a repair. It returns the stamp of its frame, or zero.
+    public func takeOvertaken(in partition: Int, withdraw: (OvertakenRemoval) -> Stamp) {
+        for choice in choices.withLock({ $0 }) where choice.partition == partition {
+            for removal in choice.overtaken {
+                let stamp = withdraw(removal)
+                guard !stamp.isZero else { continue }
+                update(choice.culprit) { $0.rewrites[Target(removal.cell)]?.stamps.append(stamp) }
+            }
+            update(choice.culprit) { $0.overtaken = [] }
+        }
+    }
+
+    /// Whether the partition may settle up to the cut. A repair needs the history that settling would fold.
+    func admits(settleCut: Stamp, in partition: Int) -> Bool {
+        choices.withLock { choices in
+            let own = choices.indices.filter { choices[$0].partition == partition && choices[$0].culprit.isWrite }
+            if own.contains(where: { choices[$0].hasWork }) { return false }
+            for index in own where !choices[index].rewrites.isEmpty {
+                choices[index].rewrites = choices[index].rewrites.filter { $1.stamps.contains { $0 > settleCut } }
+            }
+            return true
+        }
     }
 
     // MARK: Telling the peers
@@ -340,6 +402,24 @@ extension Quarantine.Progress {
 }
 
 extension Quarantine.Choice {
+    fileprivate var hasWork: Bool { progress.targets != nil || !overtaken.isEmpty }
+
+    /// A removal that has not seen all of the replaced writes loses against them, and so against the repair.
+    fileprivate func overtakenRemovals(in record: Record, of frame: FrameContext) -> [OvertakenRemoval] {
+        var cells: [DatabaseKey] = []
+        switch record {
+        case .key(let cell, let delta): if delta.clears, cell.part != .deadline { cells = [cell] }
+        case .clearDatabase(let database):
+            for case .key(let key) in rewrites.keys where key.database == database { cells.append(key) }
+        }
+        return cells.sorted().compactMap { cell in
+            guard let rewrite = rewrites[Quarantine.Target(cell)], rewrite.replaced.stamps.allSatisfy(frame.covers),
+                !rewrite.stamps.allSatisfy(frame.covers)
+            else { return nil }
+            return OvertakenRemoval(cell: cell, stamps: rewrite.stamps)
+        }
+    }
+
     fileprivate func dropsWrites(at stamp: Stamp) -> Bool {
         guard case .key = culprit else { return false }
         if case .repaired(let deletion, _) = progress { return stamp < deletion }
@@ -361,9 +441,11 @@ extension Quarantine.Target {
         self = .key(key)
     }
 
+    fileprivate init(_ cell: DatabaseKey) { self.init(database: cell.database, name: cell.key, type: cell.type) }
+
     fileprivate init(_ record: Record) {
         switch record {
-        case .key(let key, _): self.init(database: key.database, name: key.key, type: key.type)
+        case .key(let cell, _): self.init(cell)
         case .clearDatabase(let database): self = .database(database)
         }
     }

@@ -236,7 +236,10 @@ public struct QuotaHandle {
     /// Counts as spent all tokens that may have been spent without this meter recording it.
     private func rest(_ share: QuotaAccount.Share, _ roster: QuotaRoster) -> QuotaHindrance? {
         guard roster.isAdmitted else { return .joining }
-        if rule.kind == .budget { return nil }
+        if rule.kind == .budget {
+            let isUnknown = key.partition.pointee.quarantine?.hasUnknownSpending(in: key.partition.pointee.index)
+            return isUnknown == true && !roster.hasOtherNodes ? .resting : nil
+        }
         let rests = [roster.shareRest, rule.isBooked ? nil : roster.arrival].compactMap(\.self)
         if let rest = rests.max(by: { $0.millisecondsLeft(rule, now) < $1.millisecondsLeft(rule, now) }),
             account.spending.rested != rest, rest.millisecondsLeft(rule, now) > 0

@@ -143,13 +143,17 @@ extension Executor {
         let slice = Array(targets.prefix(Self.repairedKeysPerSliceMax))
         var found: [Quarantine.Target] = []
         var first: Stamp?
+        let repair = KeyRepair(partition, context)
         for target in slice {
             switch target {
-            case .database(let database): found += partition.repairTargets(database: database)
+            case .database(let database): found += repair.targets(database: database)
             case .key(let key):
-                partition.draftRepair(of: key, skipped: skipped, context)
-                first = first ?? partition.pointee.draftStamp
-                commitOne(index)
+                let records = node.quarantine.records(of: target, in: culprit)
+                let rewrite = repair.rewrite(key, skipped: skipped, records: records) {
+                    first = first ?? partition.pointee.draftStamp
+                    commitOne(index)
+                }
+                if let rewrite, culprit.isWrite { node.quarantine.note(rewrite, of: target, for: culprit) }
             }
         }
         node.quarantine.remove(slice, adding: found, from: culprit)
@@ -157,6 +161,30 @@ extension Executor {
         let stamp = culprit.isWrite ? partition.pointee.versions.stamps.max() : first
         node.quarantine.finishRepair(of: culprit, stamp: stamp ?? .zero, position: node.backlog.end)
         return true
+    }
+
+    /// Repeats the removals that were concurrent with a repair.
+    public mutating func withdrawRepairs(in index: Int) {
+        guard acquireUnlessParked(index) else { return }
+        defer { locking.release(index) }
+        guard mayWrite(in: index) else { return }
+        let quarantine = node.quarantine
+        quarantine.takeOvertaken(in: index) { removal in
+            KeyRepair(partitions[index], context).draftWithdrawal(after: removal)
+            defer { commitOne(index) }
+            return partitions[index].pointee.draftStamp
+        }
+    }
+
+    /// Returns the budgets that had tokens, or nil if the partition cannot be written now.
+    public mutating func emptyBudgets(in index: Int, steadyMilliseconds: Int64) -> [DatabaseKey]? {
+        guard acquireUnlessParked(index) else { return nil }
+        defer { locking.release(index) }
+        guard mayWrite(in: index) else { return nil }
+        let quotas = node.quotas
+        return KeyRepair(partitions[index], context).emptyBudgets(quotas, steadyMilliseconds: steadyMilliseconds) {
+            commitOne(index)
+        }
     }
 
     /// More than there are types, so that a dropped key is deleted in one step.

@@ -24,7 +24,7 @@ public struct RecoveredState: Sendable {
     public var isConverted = false
 
     /// How much is known about the tokens that the previous process spent.
-    public enum Meters: Sendable {
+    public enum Meters: Equatable, Sendable {
         /// The previous process booked them all, or there was none.
         case known
         /// The meters are lost, but the bookings and the budgets' spending are intact.
@@ -32,7 +32,7 @@ public struct RecoveredState: Sendable {
         /// The log has also lost entries that were durable.
         case lostWithLog
         /// The node has skipped a frame of its own that may have spent tokens.
-        case spendingSkipped
+        case spendingSkipped(unixMilliseconds: Int64)
     }
 
     public init(

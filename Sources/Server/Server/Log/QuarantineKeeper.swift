@@ -76,8 +76,9 @@ final class QuarantineKeeper {
             try? store?.withDirectory { (it) throws(StorageError) in try it.writeRecords(nil, of: write) }
         }
         let ownReplicas = recovered.members.filter { $0.node == node.id }.map(\.replica) + [node.replica]
-        if recovered.meters != .lostWithLog, quarantine.possibleSpenders.contains(where: ownReplicas.contains) {
-            recovered.meters = .spendingSkipped
+        let spending = quarantine.possibleSpendings.filter { ownReplicas.contains($0.replica) }.max()
+        if let spending, recovered.meters != .lostWithLog {
+            recovered.meters = .spendingSkipped(unixMilliseconds: spending.unixMilliseconds)
         }
         keep()
     }
