@@ -4,7 +4,9 @@ import Testing
 
 extension EndToEnd {
     @Suite struct ClientMemory {
-        @Test("Many clients at once are all served, in bounded memory", arguments: ["uploads", "subscribers"])
+        @Test(
+            "Many clients at once are all served, in bounded memory",
+            arguments: ["uploads", "large_sets", "subscribers"])
         func steps(name: String) throws { try runSteps(name, of: "memory_limit.py") }
     }
 }

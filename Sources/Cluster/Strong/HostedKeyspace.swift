@@ -38,8 +38,7 @@ final class HostedKeyspace {
     private var activeMilliseconds: Int64 = 0
     /// A time that the log had reached at a monotonic time, because an entry is applied after it is written.
     private var reached: (timeMilliseconds: Int64, steadyMilliseconds: Int64)?
-    /// See `RunnerOrder.requireClocks`.
-    private var clockQuorum = 1
+    private var voterNodes: [UInt8] = []
     var outputs: [ConsensusInput] = []
 
     private static let tickMilliseconds: Int64 = 100
@@ -73,7 +72,7 @@ final class HostedKeyspace {
         nextTickMilliseconds = min(nextTickMilliseconds, steady + Self.tickMilliseconds)
     }
 
-    private var peerClocks: PeerClocks? { runner.clocks.requiring(clockQuorum) }
+    private var peerClocks: PeerClocks? { runner.clocks.requiring(voterNodes.count / 2 + 1) }
 
     /// The log's time has reached at least this.
     private func timeMilliseconds(at steady: Int64) -> Int64 {
@@ -100,7 +99,7 @@ final class HostedKeyspace {
             if !entries.isEmpty { noteTimeOfState(at: steady) }
             report(.applied(through: index))
         case .allowReads: if owner == nil { role = .follower }
-        case .requireClocks(let count): clockQuorum = count
+        case .noteVoters(let nodes): voterNodes = nodes
         case .serve(let ballot):
             // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next sweep.
             isUpkeepBehind = maintainAsFollower()
@@ -157,6 +156,7 @@ final class HostedKeyspace {
         defer { if isTick { scheduleTick(after: steady) } }
         if let owner {
             owner.readClock(now, peerClocks)
+            runner.fullVoter = runner.node.memory.firstFullPeer(among: voterNodes)
             reached = (owner.timeMilliseconds, steady)
         }
         if isIndexing {

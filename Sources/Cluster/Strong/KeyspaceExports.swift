@@ -74,8 +74,10 @@ struct KeyspaceExports {
         }
     }
 
+    typealias LogTime = (milliseconds: Int64, offsetMilliseconds: Int64)
+
     mutating func write(
-        piece number: Int64, of id: Int64, timeMilliseconds: Int64, on node: Node, to reply: inout ReplyWriter
+        piece number: Int64, of id: Int64, time: LogTime, on node: Node, to reply: inout ReplyWriter
     ) throws(CommandError) {
         if number == 0, !exports.contains(where: { $0.id == id }) {
             if exports.count >= Self.countMax { drop { $0.latest?.isLast == true } }
@@ -88,7 +90,7 @@ struct KeyspaceExports {
         if number == (export.latest?.number ?? -1) + 1, export.latest?.isLast != true {
             // The last slice may have seen writes whose entry is made only after it, so one more piece follows.
             let isLast = export.walk == nil
-            let slice = nextSlice(of: export, timeMilliseconds: timeMilliseconds)
+            let slice = nextSlice(of: export, time: time)
             export.latest = (number, isLast, [slice] + exchange(&export.entries, with: []))
             export.entryBytes = 0
             export.grant.end()
@@ -99,14 +101,15 @@ struct KeyspaceExports {
         for part in piece.parts { reply.bulk(bytes: part) }
     }
 
-    private func nextSlice(of export: Export, timeMilliseconds: Int64) -> [UInt8] {
+    private func nextSlice(of export: Export, time: LogTime) -> [UInt8] {
         guard var walk = export.walk.take() else { return [] }
         var bytes = ByteBuffer(capacity: Self.sliceBytes)
         partition.pointee.exportOwnStamps()
         if export.latest == nil {
             walk.writeHead(partition, into: &bytes)
             export.walk = walk
-            return KeyspaceState.snapshot(ofState: bytes.view, timeMilliseconds: timeMilliseconds)
+            return KeyspaceState.snapshot(
+                ofState: bytes.view, timeMilliseconds: time.milliseconds, offsetMilliseconds: time.offsetMilliseconds)
         }
         walk.fetchAhead()
         if walk.writeSlice(partition, bucketsMax: .max, bytesWanted: Self.sliceBytes, into: &bytes) {
@@ -124,6 +127,7 @@ extension KeyspaceState {
         throws(ReplayFailure)
     {
         var entry = try KeyspaceEntry(payload)
+        offsetMilliseconds = entry.offsetMilliseconds
         while let (header, records) = try entry.frames.next() {
             guard header.stamp > partition.pointee.versions[header.origin] else { continue }
             try replay(header, records, timeMilliseconds: entry.timeMilliseconds, context)

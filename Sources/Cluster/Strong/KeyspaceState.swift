@@ -259,10 +259,13 @@ public final class KeyspaceState {
     // MARK: Snapshots
 
     /// The one chunk of a snapshot without rows, for a keyspace that is restored from a partition's state.
-    public static func snapshot(ofState state: ByteView, timeMilliseconds: Int64) -> [UInt8] {
+    public static func snapshot(ofState state: ByteView, timeMilliseconds: Int64, offsetMilliseconds: Int64 = 0)
+        -> [UInt8]
+    {
         var bytes = ByteBuffer(capacity: 16 + state.count)
         let empty = KeyspaceState(KeyspaceDefinition(name: "restored", database: 0, prefix: []))
         empty.timeMilliseconds = timeMilliseconds
+        empty.offsetMilliseconds = offsetMilliseconds
         empty.writeSnapshotHead(to: &bytes)
         bytes.append(state)
         return bytes.array

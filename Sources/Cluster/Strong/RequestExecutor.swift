@@ -24,6 +24,8 @@ public final class RequestExecutor {
     public var clocks = PeerClocks()
     /// This node's wall clock differs from that of the keyspace in use.
     var distrustsClock = false
+    /// A voter of the keyspace in use that has no memory for more of it. It could not refuse a committed entry.
+    var fullVoter: UInt8?
     private let client: ScratchClient
     private var body = BodyReader()
     private var replies = ByteBuffer()
@@ -74,6 +76,7 @@ public final class RequestExecutor {
         executor.keyspaces.scope = nil
         state = nil
         distrustsClock = false
+        fullVoter = nil
     }
 
     var ticks: UInt64 { executor.locking.ticks() }
@@ -138,7 +141,8 @@ public final class RequestExecutor {
         session.pointee.keyMigration = request.keyMigration
         if request.reportsReads { session.pointee.tracking = Tracking() }
         executor.monitoredCalls = request.context.reportsCalls ? [] : nil
-        session.pointee.strong.isShortOfMemory = request.isOriginFull || node.memory.isFullForStrongKeys
+        session.pointee.strong.isShortOfMemory =
+            request.isOriginFull || fullVoter != nil || node.memory.isFullForStrongKeys
         guard restorer.restore(request.context, to: session, reply: reply) else {
             return .finished(.refused(Array("NOPERM the keyspace's owner cannot read this user's rules".utf8)))
         }
@@ -241,9 +245,11 @@ public final class RequestExecutor {
             mayWrite || !command.pointee.flags.mayWrite
         else { return .unsupportedElsewhere }
         guard command.pointee.flags.contains(.denyOutOfMemory) else { return nil }
-        guard node.memory.isFullForStrongKeys else { return disk }
+        guard fullVoter != nil || node.memory.isFullForStrongKeys else { return disk }
         node.memory.countRefusedWrite()
-        return .outOfMemory
+        guard let fullVoter else { return .outOfMemory }
+        return .built(
+            "OOM node \(fullVoter), a voter of this keyspace, is full: delete keys, or raise its memory-limit")
     }
 
     private func perform(
@@ -301,9 +307,8 @@ public final class RequestExecutor {
     private func export(piece: Int64, of id: Int64) {
         guard let state else { return executor.refuse(.noQuorum, client.reply) }
         let reply = client.reply
-        let time = state.timeMilliseconds
-        do { try state.exports.write(piece: piece, of: id, timeMilliseconds: time, on: node, to: &reply.pointee) } catch
-        {
+        let time = (state.timeMilliseconds, state.offsetMilliseconds)
+        do { try state.exports.write(piece: piece, of: id, time: time, on: node, to: &reply.pointee) } catch {
             executor.refuse(error, reply)
         }
     }

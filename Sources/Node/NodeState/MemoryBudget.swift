@@ -20,6 +20,9 @@ public struct MemoryBudget: ~Copyable, Sendable {
     private let overhead = Atomic<Int>(0)
     /// The size of the peers' states that wait for memory.
     public let unmergedBytes = Atomic<Int>(0)
+    /// By node, the size of this node's data at which that peer will be full; and the lowest of these.
+    private let peerLimits = Guarded<[UInt8: Int]>([:])
+    private let lowestPeerLimit = Atomic<Int>(.max)
     private let data = Atomic<Int>(0)
     private let peak = Atomic<Int>(0)
     /// Memory of clients: incomplete requests, queued commands and replies.
@@ -196,6 +199,19 @@ public struct MemoryBudget: ~Copyable, Sendable {
 
     /// How much more data the peers may add; negative beyond the limit.
     public var roomForPeersBytes: Int { makesRoomForPeers ? .max / 2 : mergedBytesMax - dataBytes }
+
+    /// Takes a peer's `roomForPeersBytes`; nil if it has no limit, or no link. Its data is assumed to grow like this node's.
+    public func note(roomBytes: Int?, ofPeer peer: UInt8) {
+        peerLimits.withLock { limits in
+            limits[peer] = roomBytes.map { $0 > 0 ? dataBytes + min($0, .max / 4) : .min }
+            lowestPeerLimit.store(limits.values.min() ?? .max, ordering: .relaxed)
+        }
+    }
+
+    public func firstFullPeer(among nodes: [UInt8]) -> UInt8? {
+        guard case let bytes = dataBytes, bytes > lowestPeerLimit.load(ordering: .relaxed) else { return nil }
+        return peerLimits.withLock { limits in nodes.first { bytes > limits[$0, default: .max] } }
+    }
 
     /// Whether the frames of peers have to be left to a later state transfer.
     @inline(__always)

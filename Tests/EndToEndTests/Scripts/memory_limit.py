@@ -1,4 +1,4 @@
-"""Checks that full nodes never pass memory-limit: memory_limit.py BINARY evicting|refusing|uploads|subscribers|restart.
+"""Checks that full nodes never pass memory-limit: memory_limit.py BINARY evicting|refusing|uploads|large_sets|subscribers|restart.
 
 In the first two, three nodes take unpaced writes of all types with drifting sizes, and have slow readers, scripts, an index and a strong
 keyspace. They go through a snapshot, a backup, kill -9, a network partition, a member's absence and a join. A few keys of
@@ -171,6 +171,26 @@ def uploads():
         thread.join()
     assert replies == [b":0\r\n"] * 300, collections.Counter(replies)
     assert megabytes(node, "VmHWM") - before < 64, (before, megabytes(node, "VmHWM"))
+
+
+def large_sets():
+    """A full cache takes every one of many parallel SETs of 5 MB."""
+    node = Node("--memory-limit 256mb --maxmemory-policy allkeys-lru", is_plain=True)
+    for number in range(400):
+        assert node.call("SETRANGE", f"data:{number}", 500_000, "x") == 500_001
+    replies = []
+
+    def upload(writer):
+        client = Client(node.port)
+        replies.extend(client("SET", f"large:{writer}:{number}", b"v" * (5 << 20)) for number in range(15))
+
+    threads = [threading.Thread(target=upload, args=(writer,)) for writer in range(6)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    assert replies == [b"OK"] * 90, collections.Counter(replies)
+    assert megabytes(node, "VmHWM") <= 256, megabytes(node, "VmHWM")
 
 
 def subscribers():

@@ -246,13 +246,15 @@ def granted():
         claimed += int(info(node, "memory").get("a2_memory_granted_total", 0))
         # The buffers of a client are counted as its own memory, and double when they grow.
         claimed += 2 * node.transferred_bytes
-        # a2-limits(7) names the copy of a string, and the interpreter has its share.
-        claimed += (call.key_type == "string" and call.key_count > 0 or call.name in ("save", "bgsave", "a2.digest")) * 60 * ELEMENTS
+        # a2-limits(7) names the copy of a string that a snapshot or a digest reads, and the interpreter has its share.
+        claimed += (call.name in ("save", "bgsave", "a2.digest")) * 60 * ELEMENTS
         claimed += call.name.startswith("eval") * int(re.search(r"scripts=(\d+)", info(node, "memory")["a2_memory_shares"])[1])
         growth = [status_bytes(member, "VmHWM") - bytes >> 20 for member, bytes in zip(nodes, before)]
+        # It also names the copy that a peer may make of a string to merge a change.
+        peer_claimed = max(claimed, (call.key_type == "string" and call.key_count > 0) * 60 * ELEMENTS)
         if max(growth) > SLACK_MB // 2:
             line = f"{brief(words)}: {growth[0]} MB, {growth[1]} MB on the peer, {claimed >> 20} MB granted, {reply[:12]}"
-            faults += [line] * (max(growth) > (claimed >> 20) + SLACK_MB)
+            faults += [line] * (max(growth[0] - (claimed >> 20), growth[1] - (peer_claimed >> 20)) > SLACK_MB)
             print(line, flush=True)
     assert not faults, "\n".join(["these took more memory than they were granted:", *faults])
 

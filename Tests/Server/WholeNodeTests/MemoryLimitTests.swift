@@ -159,6 +159,28 @@ import Testing
         }
     }
 
+    @Test("A strong keyspace does not outgrow its smallest voter") func smallestVoter() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.makeOwner(1)
+            cluster.ask(cluster[3], "CONFIG SET memory-limit 128mb maxmemory 16mb")
+            let roomBytes = cluster.info(cluster[3], "memory").integer("a2_memory_merged_max") ?? 0
+            cluster.pass(milliseconds: 5000)
+            var error: String?
+            for key in 0..<roomBytes / 200_000 where error == nil {
+                error = cluster.client(1).call("SETRANGE s:\(key) 400000 v").errorText
+                cluster.pass(milliseconds: 100)
+            }
+            cluster.expect(
+                error?.hasPrefix("OOM node 3, a voter") == true, "the writes end with \(error ?? "no error")")
+            let usedBytes = cluster.info(cluster[3], "memory").integer("used_memory") ?? .max
+            cluster.expect(
+                usedBytes < roomBytes + (8 << 20), "the voter has \(usedBytes) bytes, and room for \(roomBytes)")
+            cluster.ask(cluster[1], "DEL " + (0..<40).map { "s:\($0)" }.joined(separator: " "))
+            cluster.wait { cluster.client(1).call("SET s:k v").errorText }
+            cluster.ask(cluster[3], "CONFIG SET memory-limit 0 maxmemory 0")
+        }
+    }
+
     @Test("A resync of one large partition takes only the memory that it is granted") func resyncOfOneTag() {
         simulate(Layout(regions: [2], memoryLimitMegabytes: 200)) { cluster in
             func grantedBytes() -> Int {

@@ -61,8 +61,9 @@ public enum RunnerOrder: Sendable {
     case apply([[UInt8]], through: Int)
     /// The state is now a committed one, and may serve LOCAL and NEAREST reads until the next `reset`.
     case allowReads
-    /// The log's time may step only by the readings of this many clocks, that of this node included. It precedes `serve`.
-    case requireClocks(Int)
+    /// The nodes of the current voters. The log's time steps only by the clocks of a majority of them, and a write needs
+    /// memory on all of them. It precedes `serve`.
+    case noteVoters([UInt8])
     /// All entries have been applied: run requests, and propose the results under this ballot.
     case serve(Ballot)
     /// Run no more requests, drop waiters and watches, and answer `stopped` after the last proposal.

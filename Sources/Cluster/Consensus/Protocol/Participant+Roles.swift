@@ -288,7 +288,7 @@ extension Participant {
         guard context.now >= tenure.reportDueMilliseconds || tenure.reported.map({ $0 != state }) ?? true else {
             return
         }
-        if feed.isServing { feed.updateClockQuorum() }
+        if feed.isServing { feed.updateVoters() }
         tenure.reported = state
         tenure.reportDueMilliseconds = tenure.isIdle ? .max : context.now + context.settings.reportMilliseconds
         let report = tenure.report(isServing: feed.isServing)

@@ -38,8 +38,8 @@ final class RunnerFeed {
     /// The commit index when loading began.
     private var loadTarget = 0
     private var isPaused = false
-    /// The count of the last `requireClocks`.
-    private var clockQuorum = 0
+    /// Those of the last `noteVoters`.
+    private var voterNodes: [UInt8] = []
 
     init(_ log: VoterLog) { self.log = log }
 
@@ -82,14 +82,16 @@ final class RunnerFeed {
         allowsReads = true
         // The voters have just answered, but the last announcement may date from a silence before the election.
         context.announceClocks()
-        updateClockQuorum()
+        updateVoters()
         order(.serve(ballot))
     }
 
     /// Call when the voters may have changed.
-    func updateClockQuorum() {
-        let majority = log.configuration.current.voters.count / 2 + 1
-        if exchange(&clockQuorum, with: majority) != majority { order(.requireClocks(majority)) }
+    func updateVoters() {
+        let voters = log.configuration.current.voters
+        if voterNodes.elementsEqual(voters.lazy.map(\.node)) { return }
+        voterNodes = voters.map(\.node)
+        order(.noteVoters(voterNodes))
     }
 
     func canServe(_ ballot: Ballot) -> Bool {
@@ -190,7 +192,7 @@ final class RunnerFeed {
     private func reset() {
         needsReload = false
         allowsReads = false
-        clockQuorum = 0
+        voterNodes = []
         loadTarget = log.commit
         position = log.outline.snapshot?.first ?? .start
         phase = log.outline.snapshot == nil ? .following : .loading(offset: 0)

@@ -185,7 +185,7 @@ extension Replicator {
             return false
         }
         guard network.holdings.receives(header.partition) else { return true }
-        if stallsFrames, header.partition != StoredUsers.partition {
+        if stallsFrames || lacksRoom(for: records), header.partition != StoredUsers.partition {
             leaveToState(header, link, now)
             return true
         }
@@ -274,6 +274,12 @@ extension Replicator {
     private var stallsFrames: Bool {
         guard node.memory.isFullOfMerges else { return false }
         return node.memory.stallsPeers || !node.memory.hasTier && !executor.takesWrites
+    }
+
+    /// The limit of the data has a margin for small frames.
+    @inline(__always)
+    private func lacksRoom(for records: ByteView) -> Bool {
+        records.count > MemoryGrant.ungrantedBytesMax && records.count > node.memory.roomForPeersBytes
     }
 
     /// A frame that waited would also hold up the deletions behind it. The partition with users and settings is exempt.

@@ -26,6 +26,9 @@ final class HealthRelay: PeerProtocol {
         node.health.receive(
             health, from: peer.replica, nowMilliseconds: now.monotonicMilliseconds,
             unixMilliseconds: now.unixMilliseconds)
+        node.memory.note(
+            roomBytes: health.figures[HealthMonitor.roomFigure].map { Int(min(max($0, 0), 1 << 32)) << 20 },
+            ofPeer: peer.node)
     }
 
     func handle(_ event: PeerEvent, _ now: Moment) {
@@ -34,6 +37,7 @@ final class HealthRelay: PeerProtocol {
         case .linkClosed(let link, wasCurrent: true) where !link.isUpstream:
             guard let peer = link.peer else { break }
             node.health.noteLinkClosed(from: peer.replica, nowMilliseconds: node.process.steadyMilliseconds())
+            node.memory.note(roomBytes: nil, ofPeer: peer.node)
         default: break
         }
     }

@@ -138,6 +138,12 @@ extension KeyHandle {
             return liveEntry().map { $0.entry.valueLength(at: nowMilliseconds) } ?? 0
         }
         if let entry = liveEntry()?.entry, entry.kind == .bytes { entry.isRaw = true }
+        // The write has a grant for the visible copy of a large string, and the next read would have none.
+        if let entry = liveEntry()?.entry, entry.kind == .general,
+            entry.general.takeUnretainedValue().stateBytes > 1 << 20
+        {
+            return bytes(of: value(of: entry))?.count ?? 0
+        }
         return liveEntry().map { $0.entry.valueLength(at: nowMilliseconds) } ?? 0
     }
 

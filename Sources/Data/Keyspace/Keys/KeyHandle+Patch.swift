@@ -29,6 +29,19 @@ extension KeyHandle {
         return length + suffix.count
     }
 
+    /// The memory for the copies that a patch makes of a large string, which has `length` bytes afterwards.
+    ///
+    /// With peers, the string is kept as a base and as its visible value until it has settled, which copies it again.
+    public func copiedBytes(ofPatchTo length: Int) -> Int {
+        guard let entry = slotOrStub?.entry else { return 0 }
+        guard entry.kind == .shared else {
+            return entry.kind == .general && (drafts || length > entry.valueLength(at: nowMilliseconds))
+                ? 2 * length : 0
+        }
+        if !isStandalone { return 4 * length }
+        return entry.block.isUnique && length <= entry.block.capacity ? 0 : length + length / 4
+    }
+
     private func takeOutOfCompactEncoding(_ position: SlotPosition, _ length: Int) {
         if position.entry.kind == .bytes { position.entry.isRaw = true }
         guard position.entry.kind == .integer else { return }

@@ -39,15 +39,17 @@ public struct SnapshotEncoder: ~Copyable {
     }
 
     /// Adds a piece of a partition's state, which a reader gets back whole. Partitions may be interleaved.
-    public mutating func append(partition: Int, _ piece: ByteView) {
+    public mutating func append(partition: Int, _ piece: ByteView, isContinued: Bool = false) {
         precondition(!isFinished && !isEnded[partition], "a piece of partition \(partition) after its end")
-        if openPieces[partition] == 0 { openCount += 1 }
-        openPieces[partition] += 1
+        if !isContinued {
+            if openPieces[partition] == 0 { openCount += 1 }
+            openPieces[partition] += 1
+        }
         var compressed = ByteBuffer()
         var done = 0
         repeat {
             let length = min(piece.count - done, SnapshotBlock.contentBytesMax)
-            var flags = done + length < piece.count ? SnapshotBlock.continues : 0
+            var flags = isContinued || done + length < piece.count ? SnapshotBlock.continues : 0
             var content = piece.slice(done, length)
             if compress(content, into: &compressed) {
                 flags |= SnapshotBlock.isCompressed
@@ -147,8 +149,14 @@ public struct SnapshotWriter: ~Copyable {
     public mutating func enableCompression() { encoder.zstd = Zstd() }
 
     public mutating func append(partition: Int, _ piece: ByteView) throws(StorageError) {
-        encoder.append(partition: partition, piece)
-        if encoder.output.count >= Self.writeBytes { try flush() }
+        // A piece can be a string of hundreds of megabytes, which the output must not copy as a whole.
+        var rest = piece
+        repeat {
+            let length = min(rest.count, SnapshotBlock.contentBytesMax)
+            encoder.append(partition: partition, rest.slice(0, length), isContinued: length < rest.count)
+            rest = rest.dropFirst(length)
+            if encoder.output.count >= Self.writeBytes { try flush() }
+        } while !rest.isEmpty
     }
 
     public mutating func end(partition: Int) throws(StorageError) {

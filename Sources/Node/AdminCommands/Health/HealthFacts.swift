@@ -75,6 +75,9 @@ struct HealthFacts {
             figures["p99-us"] = Int64(node.statistics.percentile(99, recent.waits).rounded(.up))
         }
         figures[HealthMonitor.startFigure] = node.identity.startMilliseconds
+        if node.memory.limitBytes > 0, !node.memory.makesRoomForPeers {
+            figures[HealthMonitor.roomFigure] = Int64(node.memory.roomForPeersBytes >> 20)
+        }
         figures["protected"] = node.refusesRemoteClients ? 1 : 0
         figures["lag-ms"] = peers.compactMap(\.lagMilliseconds).max()
         figures["disk-free-mb"] = disk.diskSpace.map { Int64($0.freeBytes >> 20) }

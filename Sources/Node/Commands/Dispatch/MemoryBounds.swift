@@ -36,13 +36,22 @@ extension Invocation {
         return flags.contains(.write) && !flags.contains(.denyOutOfMemory) ? .removal : .work
     }
 
-    /// To be called before a value grows by more than its arguments. A peer has it in a message, a frame and its key.
+    /// To be called before a value grows by more than its arguments. A peer has it in a frame, in its key, and in a
+    /// message, whose buffer is copied as it grows.
     @inline(__always)
     public func requireMemory(valueBytes: Int) throws(CommandError) {
-        guard valueBytes > MemoryGrant.ungrantedBytesMax / 3 else { return }
+        guard valueBytes > MemoryGrant.ungrantedBytesMax / 4 else { return }
         if valueBytes > RequestMemory.bytesMin, valueBytes > valueBytesMax { throw RequestMemory(node).refusal }
         try requireLogSpace(bytes: valueBytes)
-        try requireGrant(bytes: 3 * valueBytes)
+        try requireGrant(bytes: 4 * valueBytes)
+    }
+
+    /// To be called before a string of `length` bytes is changed in part, up to the offset `end`.
+    @inline(__always)
+    public func requireMemory(toPatch key: KeyHandle, length: Int, end: Int) throws(CommandError) {
+        try requireMemory(valueBytes: end - length)
+        guard length > MemoryGrant.ungrantedBytesMax / 4 else { return }
+        try requireGrant(bytes: key.copiedBytes(ofPatchTo: max(length, end)))
     }
 
     /// A primary does not repeat a write, so its writes wait for a full disk instead.

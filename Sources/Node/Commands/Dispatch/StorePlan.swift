@@ -60,6 +60,8 @@ public struct StorePlan {
     public func neededBytes(for call: borrowing Invocation, inParts: Bool) -> Int {
         let result = result(of: call)
         let copyBytes = result.count * Self.bytesPerCopiedElement + 3 * result.bytes
+        // A string takes one more copy at a peer; see `requireMemory(valueBytes:)`.
+        if isCopy, result.count == 0 { return copyBytes + result.bytes }
         return isCopy ? copyBytes : 2 * copyBytes + (inParts ? 3 * result.sourceBytes : 0)
     }
 

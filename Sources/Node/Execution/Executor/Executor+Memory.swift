@@ -26,14 +26,35 @@ extension Executor {
     }
 
     /// For a write with arguments of megabytes, which its frame copies. Nil if the log and the memory have room for it.
-    public func refusal(ofLargeWrite bytes: Int) -> CommandError? {
+    /// A cache evicts for it.
+    public mutating func refusal(ofLargeWrite bytes: Int) -> CommandError? {
         if let refusal = node.refusal(ofLoggedBytes: bytes) { return refusal }
         let place = context
         var heldBytes = place.pointee.grantedBytes
-        defer { place.pointee.grantedBytes = heldBytes }
-        if node.memory.grant(2 * bytes, held: &heldBytes, for: .work) { return nil }
-        node.memory.countRefusedWrite()
-        return .lacksMemory(neededBytes: 2 * bytes, freeBytes: node.memory.grantableBytes(for: .work))
+        var isGranted = node.memory.grant(2 * bytes, held: &heldBytes, for: .work)
+        place.pointee.grantedBytes = heldBytes
+        if !isGranted, evict(bytes: 2 * bytes - node.memory.grantableBytes(for: .work)) {
+            heldBytes = place.pointee.grantedBytes
+            isGranted = node.memory.grant(2 * bytes, held: &heldBytes, for: .work)
+            place.pointee.grantedBytes = heldBytes
+        }
+        return isGranted ? nil : .lacksMemory(neededBytes: 2 * bytes, freeBytes: node.memory.grantableBytes(for: .work))
+    }
+
+    /// Evicts nothing for a write that could not fit anyway, or while other grants are about to end.
+    private mutating func evict(bytes: Int) -> Bool {
+        guard node.memory.evictionPolicy != .noEviction, !node.memory.canSpill, takesWrites,
+            node.memory.grantedBytes == 0,
+            node[gate: .following] == nil, bytes < node.memory.evictableBytes / 4
+        else { return false }
+        let client = writer.take()
+        defer { writer = client }
+        let targetBytes = node.memory.dataBytes - bytes
+        var futileCount = 0
+        while node.memory.dataBytes >= targetBytes, futileCount < 16 {
+            futileCount = (evictOne() ?? 0) > 0 ? 0 : futileCount + 1
+        }
+        return true
     }
 
     /// An index takes or frees the memory of a write only when it reads the key. If that were left to upkeep, writers

@@ -64,6 +64,12 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
     private let locking: Locking
     private let bucketsMax: Int
     private let clusterID: ClusterID?
+    private let slices = Slices()
+
+    /// One buffer serves all partitions, because the allocator would keep each that has held a large string for a while.
+    private final class Slices {
+        var buffer = ByteBuffer(capacity: 256 * 1024)
+    }
 
     public init(_ node: Node, locking: Locking, bucketsMax: Int = workLimit(256, small: 1)) {
         partitions = node.partitions
@@ -95,7 +101,7 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
         _ partition: Int, _ write: (_ bytes: ByteView, _ isSlice: Bool) throws(Failure) -> Void
     ) throws(Failure) {
         var export = StateExport(.everything, readsAhead: true)
-        var buffer = ByteBuffer(capacity: 256 * 1024)
+        var buffer = exchange(&slices.buffer, with: ByteBuffer())
         locking.acquire(partition)
         invariant(partitions[partition].pointee.draftStamp.isZero, "a snapshot would contain an unfinished frame")
         partitions[partition].pointee.causal.beginWalk()
@@ -118,5 +124,6 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
             export.fetchAhead()
             buffer.removeAll()
         }
+        slices.buffer = buffer
     }
 }

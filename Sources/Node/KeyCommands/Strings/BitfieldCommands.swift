@@ -69,7 +69,7 @@ private func bitfield(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     // Only a read-only call counts as a hit or a miss.
     let text = try key.text(of: reach.writeCount == 0 ? key.read() : key.peek())
-    try call.requireMemory(valueBytes: reach.lengthMin - text.count)
+    if reach.writeCount > 0 { try call.requireMemory(toPatch: key, length: text.count, end: reach.lengthMin) }
     try run(reach, key: key, text: text, call: &call)
 }
 

@@ -72,7 +72,7 @@ private func setBit(_ call: inout Invocation) throws(CommandError) {
     }
     let key = call.key(1)
     let text = try key.text(of: key.peek())
-    try call.requireMemory(valueBytes: offset / 8 - text.count)
+    try call.requireMemory(toPatch: key, length: text.count, end: offset / 8 + 1)
     let old = Bits.isSet(offset, in: text)
     if old != (bit == 1) || offset / 8 >= text.count { key.notify(.string, "setbit") }
     // Written even if unchanged, so that it takes part in last-writer-wins against a concurrent change of the bit.

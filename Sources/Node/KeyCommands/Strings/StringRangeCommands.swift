@@ -73,7 +73,9 @@ private func length(_ call: inout Invocation) throws(CommandError) {
 private func append(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     let suffix = call.arguments[2]
-    try requireLength(try key.peek().length(), plus: suffix.count)
+    let present = try key.peek().length()
+    try requireLength(present, plus: suffix.count)
+    try call.requireMemory(toPatch: key, length: present, end: present + suffix.count)
     call.reply.integer(key.append(suffix))
     key.notify(.string, "append")
 }
@@ -100,7 +102,7 @@ private func setRange(_ call: inout Invocation) throws(CommandError) {
     let present = try key.peek().length()
     if bytes.isEmpty { return call.reply.integer(present) }
     try requireLength(offset, plus: bytes.count)
-    try call.requireMemory(valueBytes: offset + bytes.count - present)
+    try call.requireMemory(toPatch: key, length: present, end: offset + bytes.count)
     call.reply.integer(key.overwrite(at: offset, bytes))
     key.notify(.string, "setrange")
 }

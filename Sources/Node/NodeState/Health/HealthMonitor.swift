@@ -30,6 +30,8 @@ public final class HealthMonitor: Sendable {
 
     /// The figure that tells the runs of a node apart.
     public static let startFigure = "started-ms"
+    /// The figure for `MemoryBudget.roomForPeersBytes`, in megabytes. A node that makes room by itself has none.
+    public static let roomFigure = "memory-room-mb"
     private static let reportAgeMillisecondsMax: Int64 = 15_000
 
     public var latest: (health: NodeHealth, number: Int)? { own.withLock { $0 } }

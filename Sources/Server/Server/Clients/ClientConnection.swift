@@ -109,6 +109,8 @@ struct ClientConnection: ~Copyable {
     var isBackpressured = false
     /// The connection became ready to run while its replies were awaiting sync.
     var runsOnceSent = false
+    /// Since when the next command, a large write, has waited for its grant.
+    var lacksMemorySinceMilliseconds: Int64?
     /// Close once everything has been sent; nothing more is executed.
     var closesAfterReply = false
     /// The poller has reported the end of the stream, but unread input may precede it.

@@ -161,11 +161,27 @@ extension EventLoop {
         }
         let caller = Caller.client(protocolVersion: connection.reply.pointee.protocolVersion, loop)
         let route = executor.route(command, arguments, connection.session, from: caller)
-        guard !connection.pointee.blocks.isEmpty, case .run = route, command?.pointee.flags.contains(.write) == true,
-            let refusal = executor.refusal(ofLargeWrite: arguments.totalBytes)
+        guard !connection.pointee.blocks.isEmpty, case .run = route, command?.pointee.flags.contains(.write) == true
         else { return route }
+        return admitLargeWrite(bytes: arguments.totalBytes, connection, mayWait: !isRepeated) ?? route
+    }
+
+    /// Nil if the write may run. Other large requests hold their memory only for a moment, so it waits for them.
+    private func admitLargeWrite(bytes: Int, _ connection: UnsafeMutablePointer<ClientConnection>, mayWait: Bool)
+        -> Route?
+    {
+        let since = connection.pointee.lacksMemorySinceMilliseconds.take() ?? steadyMilliseconds
+        guard let refusal = executor.refusal(ofLargeWrite: bytes) else { return nil }
+        guard refusal.isLackOfMemory else { return .reject(refusal) }
+        if mayWait, !scheduler.isStopping, steadyMilliseconds - since < Self.memoryWaitMillisecondsMax {
+            connection.pointee.lacksMemorySinceMilliseconds = since
+            return .wait(.node)
+        }
+        node.memory.countRefusedWrite()
         return .reject(refusal)
     }
+
+    private static var memoryWaitMillisecondsMax: Int64 { 2000 }
 
     /// Whether writes wait for the disk. On a full disk they get an error instead.
     private var waitsForDisk: Bool { holdsWrites && node.diskGate == nil }
