@@ -33,6 +33,22 @@ public enum DumpPayload {
         return payload
     }
 
+    /// Only a2 reads this type: the cells of a stream, as names and values. Redis' form has one position for a group,
+    /// and so loses which entries after it were delivered already.
+    public static let typeStreamCells: UInt8 = 0xA3
+
+    public static func make(streamCells parts: some Swift.Collection<[UInt8]>) -> ByteBuffer {
+        var payload = ByteBuffer(capacity: 256)
+        payload.append(typeStreamCells)
+        RDBString.append(length: parts.count / 2, to: &payload)
+        for part in parts {
+            RDBString.append(length: part.count, to: &payload)
+            payload.append(part)
+        }
+        finish(&payload)
+        return payload
+    }
+
     /// Redis 6 and KeyDB read version 9, which has the types up to 15.
     public static func oldestVersion(ofType type: UInt8) -> UInt16 { type <= 15 ? 9 : versionWritten }
 

@@ -110,6 +110,9 @@ public struct RDBCollectionForm: Sendable {
     public init?(dumpTag: UInt8, isValkey: Bool) {
         if let form = Self(dumpTag, isValkey: isValkey) {
             self = form
+        } else if dumpTag == DumpPayload.typeStreamCells {
+            type = .stream
+            layout = .strings
         } else if let own = ValueType.allCases.first(where: { $0 != .string && $0.rules.dumpTag == dumpTag }) {
             type = own
             layout = own == .json ? .document : .strings

@@ -145,7 +145,9 @@ public final class RDBReader {
         parts.removeAll()
         string.removeAll()
         if type == ValueType.json.rules.dumpTag { return try readModuleValue() }
-        if let form = RDBCollectionForm(dumpTag: type, isValkey: isValkey), form.type != .quota || version == 0 {
+        if let form = RDBCollectionForm(dumpTag: type, isValkey: isValkey), type != DumpPayload.typeStreamCells,
+            form.type != .quota || version == 0
+        {
             return try readCollection(form)
         }
         switch type {

@@ -50,6 +50,10 @@ public enum StreamName: UInt8 {
 
     public static func isOfEntry(_ name: ByteView) -> Bool { !name.isEmpty && name[0] >= entryMark }
 
+    public static func isValid(_ name: ByteView) -> Bool {
+        isOfEntry(name) ? name.count == 2 + StreamID.byteCount : name.raw.first.flatMap(StreamName.init) != nil
+    }
+
     public static func lane(ofEntry name: ByteView) -> UInt16 { UInt16(rank(name) >> 48) & 0x7FFF }
 
     /// Monotonic in name order, and distinct for entries of different milliseconds.

@@ -116,6 +116,13 @@ extension QuotaHandle {
         awaitDisk()
     }
 
+    /// A budget's ledger outlives its key, so a restored one may have another balance. Concurrent spending still counts.
+    public func restore(balance: Int64) {
+        workOutShare()
+        let change = QuotaLedger.bounded(balance - account.share.left)
+        if change != 0 { changeStock(by: change) }
+    }
+
     /// Rewrites the booking after a rule change or a clock step.
     public func renewBooking() {
         if account.spending.hasNews, rule.isBooked || rule.isApproximate { book() }

@@ -34,6 +34,20 @@ public struct GroupHandle {
         return count
     }
 
+    /// The number of undelivered entries that precede a delivered one. Redis has one position for a group, and would
+    /// deliver all entries after the first of these again.
+    public var gapEntryCount: Int {
+        let progress = progress
+        let end = progress.lastDelivered(start)
+        var count = 0
+        stream.forEachLane { last, places in
+            for gap in progress.handedOut.gaps(lane: last.lane, above: start.floor) where gap.lowerBound < end {
+                count += stream.narrow(places, to: gap.lowerBound...min(gap.upperBound, end), last).count
+            }
+        }
+        return count
+    }
+
     public struct Offer {
         public var entries: [StreamEntry] = []
         /// The progress including `entries`.
@@ -228,6 +242,11 @@ extension StreamHandle {
         }
         return groups
     }
+
+    public var gapEntryCount: Int { groups.reduce(0) { $0 + $1.gapEntryCount } }
+
+    /// Whether it remembers the ids of XADD with IDMP.
+    public var hasIdempotentAdds: Bool { !places(under: [StreamName.idempotentOrder.rawValue]).isEmpty }
 
     /// CREATE and SETID: the group skips the entries up to `id` that this node has seen, and receives all others.
     public func startGroup(_ name: ByteView, at id: StreamID, entriesRead: Int64) {

@@ -154,6 +154,10 @@ private struct SpillRule {
 
     /// Zero if the value would have to stay after settling too.
     func unsettledBytes(ofIneligible entry: Entry) -> Int {
+        if entry.kind == .general {
+            let bytes = entry.general.takeUnretainedValue().state.cell.bases.first?.value.count ?? 0
+            return !entry.isGone && SpillSampler.valueBytes ~= bytes ? bytes : 0
+        }
         guard entry.kind == .collection, !entry.isClosed, !entry.isGone,
             entry.collection.pointee.storage.volatileCount == 0, let bytes = size(of: entry)?.bytes,
             SpillSampler.valueBytes ~= bytes, !isPlain(entry.collection)

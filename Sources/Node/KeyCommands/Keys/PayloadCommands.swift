@@ -37,8 +37,9 @@ let payloadCommands: [Command] = [
     Command(
         name: "A2.RESTORE", arity: -4, flags: [.write, .denyOutOfMemory, .noMulti, .noScript],
         keys: [.one("OW UPDATE")],
-        arguments: "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-        summary: "Works like RESTORE, but concurrent writes on other nodes take precedence over the restored value.",
+        arguments: "key ttl serialized-value [REPLACE | EXTEND] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+        summary:
+            "Works like RESTORE, but concurrent writes on other nodes take precedence over the restored value. EXTEND adds the elements to an existing collection and keeps its TTL, so that a large one can be sent in slices.",
         since: "0.9.0", group: "a2", complexity: "The same as RESTORE.",
         conflict:
             "a concurrently written value or field wins regardless of timestamps; increments add up",
@@ -81,6 +82,7 @@ extension DumpPayload {
         guard isWhole, parts.count > 0 else { throw badFormat }
         try call.requireShortName(at: 1, writes: parts.count / form.partsPerElement)
         try call.requireMemory(toWrite: parts.count, bytes: parts.view.count)
+        if type == typeStreamCells, !areStreamCells(parts.view) { throw badFormat }
         if form.type == .quota {
             var words: [[UInt8]] = []
             NameList.forEach(in: parts.view) { words.append($0.array) }
@@ -92,6 +94,15 @@ extension DumpPayload {
             return .document(document)
         }
         return .collection(form.type, partsPerElement: form.partsPerElement, parts)
+    }
+
+    private static func areStreamCells(_ parts: ByteView) -> Bool {
+        var reader = ByteReader(parts)
+        while !reader.isAtEnd {
+            guard StreamName.isValid(reader.lengthPrefixed()) else { return false }
+            _ = reader.lengthPrefixed()
+        }
+        return true
     }
 
     private static let badFormat = CommandError.fixed("ERR Bad data format")
@@ -139,17 +150,23 @@ extension Invocation {
 }
 
 private struct RestoreOptions {
-    var replaces = false
+    enum Mode {
+        case create, replace, extend
+    }
+
+    var mode = Mode.create
     var isAbsolute = false
     var idleSeconds: Int64?
     var frequency: UInt8?
 
-    init(_ arguments: Arguments) throws(CommandError) {
+    init(_ arguments: Arguments, mayExtend: Bool) throws(CommandError) {
         var index = 4
         while index < arguments.count {
             let hasNext = index + 1 < arguments.count
-            if arguments.isWord(index, "replace") {
-                replaces = true
+            if arguments.isWord(index, "replace"), mode != .extend {
+                mode = .replace
+            } else if arguments.isWord(index, "extend"), mayExtend, mode != .replace {
+                mode = .extend
             } else if arguments.isWord(index, "absttl") {
                 isAbsolute = true
             } else if arguments.isWord(index, "idletime"), hasNext, frequency == nil {
@@ -173,15 +190,23 @@ private struct RestoreOptions {
 
 @Sendable
 private func restore(_ call: inout Invocation) throws(CommandError) {
-    let options = try RestoreOptions(call.arguments)
+    try restore(&call, try RestoreOptions(call.arguments, mayExtend: false))
+}
+
+private func restore(_ call: inout Invocation, _ options: RestoreOptions) throws(CommandError) {
     let key = call.key(1)
-    guard options.replaces || !key.exists else { throw .fixed("BUSYKEY Target key name already exists.") }
+    guard options.mode != .create || !key.exists else { throw .fixed("BUSYKEY Target key name already exists.") }
     let lifetime = try call.arguments.integer(2)
     guard lifetime >= 0 else { throw .fixed("ERR Invalid TTL value, must be >= 0") }
     guard let body = DumpPayload.body(of: call.arguments[3]) else {
         throw .fixed("ERR DUMP payload version or checksum are wrong")
     }
     let value = try DumpPayload.read(body, isValkey: DumpPayload.isOfValkey(call.arguments[3]), for: call)
+    if options.mode == .extend {
+        try key.extend(with: value)
+        key.notify(.generic, "restore")
+        return call.reply.ok()
+    }
     var deadline: Int64?
     if lifetime > 0 {
         let sum = lifetime.addingReportingOverflow(call.timeOrigin(isRelative: !options.isAbsolute))
@@ -204,10 +229,21 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
 private func restoreYielding(_ call: inout Invocation) throws(CommandError) {
     // A strong key has no concurrent writes.
     if !call.session.strong.isHosted { call.key(1).yieldToConcurrentWrites() }
-    try restore(&call)
+    try restore(&call, try RestoreOptions(call.arguments, mayExtend: true))
 }
 
 extension KeyHandle {
+    fileprivate func extend(with value: consuming RestoredValue) throws(CommandError) {
+        guard exists else { throw .fixed("ERR no such key") }
+        switch consume value {
+        case .collection(let found, let partsPerElement, let parts):
+            guard type == found, extend(found, with: parts.view, partsPerElement: partsPerElement) else {
+                throw .wrongType
+            }
+        default: throw .wrongType
+        }
+    }
+
     /// Replaces the key's value with a restored one.
     fileprivate func write(_ value: consuming RestoredValue, deadline: Int64?, for call: borrowing Invocation)
         throws(CommandError)

@@ -62,7 +62,8 @@ extension Invocation {
             )
         }
         // The other nodes leave unused what this one spends beyond its share.
-        if let left, rule.kind != .budget, let quota = quota(key) { quota.spend(max(quota.remaining - left, 0)) }
+        guard let left, let quota = quota(key) else { return }
+        if rule.kind == .budget { quota.restore(balance: left) } else { quota.spend(max(quota.remaining - left, 0)) }
     }
 }
 

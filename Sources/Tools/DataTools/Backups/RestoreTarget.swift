@@ -52,16 +52,16 @@ struct RestoreTarget {
     func fill(from snapshot: BinarySnapshot, keyspaces: [OpenKeyspace]) throws {
         let target = try connect()
         let connection = target.connection
-        let evictions = try TargetEvictions(connection)
         try setMark(mark, at: target)
         do {
             let present = try target.present.keyspaces()
             for keyspace in keyspaces where !present.contains(where: { $0.definition.covers(keyspace.definition) }) {
                 _ = try connection.ask(keyspace.definition.entry.creation, timeoutMilliseconds: 120_000)
             }
-            let writer = try NodeWriter(connection, keepsExisting: false)
+            let writer = try NodeWriter(connection)
             _ = try RestoreVerb.send(
-                snapshot, matching: "*", to: writer, Progress(tool, "restoring into \(connection.endpoint)"))
+                snapshot, matching: "*", to: writer, replaces: true,
+                Progress(tool, "restoring into \(connection.endpoint)"))
             if let error = writer.firstError {
                 throw ToolFailure.refused("\(writer.failed) commands failed, first \(error)")
             }
@@ -71,7 +71,8 @@ struct RestoreTarget {
             for user in users where !own.contains(user.name) { _ = try connection.ask(user.creation) }
             _ = try target.confirmations()
             // After the users, because a cache may be of use without some keys.
-            if let name = try evictions.evictingMembers().first {
+            try writer.check.finish(tool)
+            if let name = writer.check.evictingNodes.first {
                 throw ToolFailure.refused("\(name) evicts keys, because its maxmemory is too low")
             }
             try setMark("", at: target)

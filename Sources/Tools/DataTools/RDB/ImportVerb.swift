@@ -170,11 +170,11 @@ public enum ImportVerb {
         var writer: NodeWriter?
         if let node = tool.value("into") {
             let connection = try NodeAccess.connect(node, tool.arguments)
-            func evictions() -> Int64 { (try? connection.info("stats"))?.integer("evicted_keys") ?? 0 }
-            let made = try NodeWriter(connection, keepsExisting: tool.has("keep-existing"))
-            let before = evictions()
-            report = try write(source, into: made, rules)
-            if (try? connection.info("memory"))?.isAboutToEvict == true || evictions() > before {
+            let made = try NodeWriter(connection)
+            report = try write(source, into: made, rules, replaces: !tool.has("keep-existing"))
+            if made.check.evictingNodes.isEmpty {
+                try made.check.finish(tool)
+            } else {
                 tool.warn(
                     "\(connection.endpoint) has evicted keys, or is about to: raise its maxmemory, and import again")
                 status = ExitStatus.negative
@@ -198,7 +198,7 @@ public enum ImportVerb {
     }
 
     private static func write(
-        _ source: any ImportSource, into writer: NodeWriter, _ rules: ImportRules
+        _ source: any ImportSource, into writer: NodeWriter, _ rules: ImportRules, replaces: Bool
     ) throws(ToolFailure) -> ImportReport {
         var report = ImportReport()
         var counters = 0
@@ -207,9 +207,9 @@ public enum ImportVerb {
                 counters += 1
                 return try writer.add(key.name, amount, database: key.database, deadline: key.deadline)
             }
-            try writer.write(key.visible)
+            try writer.write(key.visible, replaces: replaces)
         }
-        try writer.flush()
+        try writer.finish()
         report.counters = counters
         return report
     }

@@ -51,7 +51,7 @@ struct KeyspaceDownload {
             }
         } catch { throw damage(error) }
         state.partition.pointee.exportOwnStamps()
-        return withExtendedLifetime(state) { StateExport.whole(state.partition) }
+        return try state.exportInUnixTime(offset: state.offsetMilliseconds)
     }
 
     private func damage(_ failure: ReplayFailure) -> ToolFailure {

@@ -138,6 +138,7 @@ extension VisibleKey {
         self.init(
             database: handle.database, name: handle.name, value: value, deadline: handle.deadlineMilliseconds,
             fieldDeadlines: fieldDeadlines)
+        if case .found(let cells) = handle.peekCollection(.stream) { hasGaps = StreamHandle(cells).gapEntryCount > 0 }
     }
 
     /// Whether it is in a system database.
@@ -163,6 +164,7 @@ struct Losses {
     var concurrentValues = 0
     var pendingRemoves = 0
     var fieldDeadlines = 0
+    var streamsWithGaps = 0
 
     var lines: [String] {
         var lines: [String] = []
@@ -171,6 +173,7 @@ struct Losses {
         add(unsettled, "keys lost their replication metadata, which only matters for merging concurrent writes")
         add(concurrentValues, "hidden concurrent values were dropped")
         add(fieldDeadlines, "hashes have fields that no longer expire: --rdb-version 12 keeps their TTLs")
+        add(streamsWithGaps, "streams will deliver some entries again, because several nodes have served their groups")
         add(pendingRemoves, "deletions of writes that had not arrived yet were dropped")
         return lines
     }

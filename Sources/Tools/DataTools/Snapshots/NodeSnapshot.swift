@@ -77,8 +77,17 @@ final class NodeSnapshot: SnapshotSource {
 
     func holding() -> Holding { origin.holding }
 
+    /// Waits for the end of a conversion, during which the keys exist twice.
     func keyspaces() throws(ToolFailure) -> [OpenKeyspace] {
-        try OpenKeyspace.all(in: try crdtState(OpenKeyspace.catalogPartition), refusesConversion: true)
+        let end = SystemClock.monotonicMilliseconds + 60_000
+        while true {
+            let catalog = try crdtState(OpenKeyspace.catalogPartition)
+            do throws(ToolFailure) { return try OpenKeyspace.all(in: catalog, refusesConversion: true) } catch {
+                guard SystemClock.monotonicMilliseconds < end else { throw error }
+                progress.show("waiting for the conversion of a keyspace")
+                MachineFacts.pause(milliseconds: 200)
+            }
+        }
     }
 
     /// Each keyspace is exported at one moment, by its owner.

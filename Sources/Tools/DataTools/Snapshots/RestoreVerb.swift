@@ -146,20 +146,21 @@ public enum RestoreVerb {
         }
         guard tool.value("data-dir") == nil else { throw UsageError("--into and --data-dir cannot be combined") }
         let isDry = tool.has("dry-run")
-        let writer =
-            isDry
-            ? nil
-            : try NodeWriter(
-                try NodeAccess.connect(node, tool.arguments), keepsExisting: tool.has("keep-existing"))
+        let writer = isDry ? nil : try NodeWriter(try NodeAccess.connect(node, tool.arguments))
         try warnOfMissingKeyspaces(of: source, on: node, tool)
         let (keys, losses) = try send(
-            source, matching: tool.value("key") ?? "*", to: writer, Progress(tool, "restoring into \(node)"))
+            source, matching: tool.value("key") ?? "*", to: writer, replaces: !tool.has("keep-existing"),
+            Progress(tool, "restoring into \(node)"))
+        do throws(ToolFailure) { try writer?.check.finish(tool) } catch {
+            throw ToolFailure.refused("the restore is incomplete: \(error). Fix the cause, and run it again")
+        }
         return WriteReport.print(tool, keys: keys, writer, losses, isDry: isDry)
     }
 
     /// Without a writer, the keys are only counted.
     static func send(
-        _ source: any SnapshotSource, matching pattern: String, to writer: NodeWriter?, _ progress: Progress
+        _ source: any SnapshotSource, matching pattern: String, to writer: NodeWriter?, replaces: Bool,
+        _ progress: Progress
     ) throws -> (keys: Int, losses: Losses) {
         let glob = Array(pattern.utf8)
         let now = SystemClock.wallMilliseconds
@@ -169,11 +170,11 @@ public enum RestoreVerb {
             try LoadedState(state, partition: partition, at: now, &losses).forEachKey { (key) throws(ToolFailure) in
                 guard glob.withView({ GlobPattern($0).matchesName(key.name) }) else { return }
                 if !key.isOfSystem { keys += 1 }
-                try writer?.write(key)
+                try writer?.write(key, replaces: replaces)
             }
             progress.show("\(keys) keys")
         }
-        try writer?.flush()
+        try writer?.finish()
         progress.end()
         return (keys, losses)
     }

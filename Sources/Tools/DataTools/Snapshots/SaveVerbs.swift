@@ -167,6 +167,7 @@ public enum ExportVerb {
                         try writer.string(key.name, view, database: key.database, deadline: key.deadline)
                     }
                 case .collection(let type, let parts):
+                    if key.hasGaps { losses.streamsWithGaps += 1 }
                     try writer.collection(key, type, parts)
                 }
             }

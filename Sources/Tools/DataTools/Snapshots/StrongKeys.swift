@@ -102,7 +102,7 @@ struct StrongKeys {
         if let failure {
             throw ToolFailure.corrupt("\(path): keyspace \(definition.name) contains \(failure)")
         }
-        return withExtendedLifetime(state) { StateExport.whole(state.partition) }
+        return try state.exportInUnixTime(offset: state.offsetMilliseconds)
     }
 
     /// A state with only the strong keys of a hash partition. Nil if it has none.

@@ -25,6 +25,7 @@ final class RESPTarget: SnapshotTarget {
 
     func section(_ partition: Int, pieces: [Int], _ state: ByteView) throws(ToolFailure) {
         try LoadedState(state, partition: partition, at: now, &losses).forEachKey { (key) throws(ToolFailure) in
+            if key.hasGaps { losses.streamsWithGaps += 1 }
             for command in WriteCommands.of(key, selected: &database) { scratch.append(request: command) }
             try target.write(scratch.view)
             scratch.removeAll()
@@ -36,9 +37,6 @@ final class RESPTarget: SnapshotTarget {
 }
 
 enum WriteCommands {
-    /// Redis accepts a million arguments per command.
-    private static let partsMax = 10_000
-
     /// Nothing if the connection is in that database already.
     static func selecting(_ database: Int?, _ selected: inout Int) -> [[[UInt8]]] {
         guard let database, exchange(&selected, with: database) != database else { return [] }
@@ -76,17 +74,52 @@ enum WriteCommands {
             return commands
         }
         commands.append([Array("DEL".utf8), name])
-        for start in stride(from: 0, to: parts.count, by: partsMax) {
-            commands.append(
-                [Array(filling.utf8), name]
-                    + type.asArguments(parts[start..<min(start + partsMax, parts.count)]))
-        }
+        for slice in slices(of: parts) { commands.append([Array(filling.utf8), name] + type.asArguments(slice)) }
         for (field, deadline) in key.fieldDeadlines.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
             let words = ["FIELDS", "1"].map { Array($0.utf8) }
             commands.append([Array("HPEXPIREAT".utf8), name, Array("\(deadline)".utf8)] + words + [field])
         }
         if let deadline { commands.append([Array("PEXPIREAT".utf8), name, deadline]) }
         return commands
+    }
+
+    /// A node needs several times the memory of a command while it runs it. Each slice but the last has whole pairs.
+    static func slices(of parts: [[UInt8]]) -> [ArraySlice<[UInt8]>] {
+        let bytesMax = workLimit(1 << 20, small: 1 << 10)
+        var slices: [ArraySlice<[UInt8]>] = []
+        var start = 0
+        var bytes = 0
+        for index in parts.indices {
+            bytes += parts[index].count + 64
+            guard bytes >= bytesMax && index % 2 == 1 || index == parts.count - 1 else { continue }
+            slices.append(parts[exchange(&start, with: index + 1)...index])
+            bytes = 0
+        }
+        return slices
+    }
+
+    /// The payloads of A2.RESTORE for a collection, each of which extends the earlier ones.
+    static func exactPayloads(of key: VisibleKey, _ body: ([UInt8], _ isLast: Bool) throws(ToolFailure) -> Bool)
+        throws(ToolFailure)
+    {
+        guard case .collection(let type, let parts) = key.value, type.isRestoredInSlices else {
+            _ = try body(payload(of: key), true)
+            return
+        }
+        let slices = slices(of: type == .stream ? inOrderOfRestoring(cells: parts) : parts)
+        for (index, slice) in slices.enumerated() {
+            let bytes =
+                type == .stream
+                ? DumpPayload.make(streamCells: slice).array : payload(type, Array(slice), key.fieldDeadlines)
+            guard try body(bytes, index == slices.count - 1) else { return }
+        }
+    }
+
+    /// A group appears last, when its entries and its progress are there.
+    private static func inOrderOfRestoring(cells: [[UInt8]]) -> [[UInt8]] {
+        let starts = stride(from: 0, to: cells.count, by: 2)
+        func isGroup(_ start: Int) -> Bool { cells[start].first == StreamName.group.rawValue }
+        return (starts.filter { !isGroup($0) } + starts.filter(isGroup)).flatMap { cells[$0...$0 + 1] }
     }
 
     /// As DUMP would reply.
@@ -111,6 +144,8 @@ enum WriteCommands {
 }
 
 extension ValueType {
+    var isRestoredInSlices: Bool { self == .stream || self != .string && rules.fillCommand != nil }
+
     /// ZADD wants the score first.
     fileprivate func asArguments(_ parts: ArraySlice<[UInt8]>) -> [[UInt8]] {
         guard rules.order == .score else { return Array(parts) }

@@ -194,7 +194,17 @@ struct KeyspaceHistory {
             }
             try state.replay(frame.header, frame.records, timeMilliseconds: frame.timeMilliseconds, context)
         }
-        return isReachable ? withExtendedLifetime(state) { StateExport.whole(state.partition) } : nil
+        guard isReachable else { return nil }
+        var offset = state.offsetMilliseconds
+        // The entry that follows a step of the clock may have no frame.
+        folder.forEachEntry { payload, _ in
+            payload.withView { payload in
+                guard let entry = try? KeyspaceEntry(payload), entry.timeMilliseconds - entry.offsetMilliseconds < time
+                else { return }
+                offset = entry.offsetMilliseconds
+            }
+        }
+        return try state.exportInUnixTime(offset: offset)
     }
 }
 

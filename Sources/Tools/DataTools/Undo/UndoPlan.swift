@@ -34,6 +34,7 @@ struct UndoPlan {
         let value: VisibleValue
         let deadline: Int64?
         let fieldDeadlines: [[UInt8]: Int64]
+        let hasGaps: Bool
     }
 
     let past: PastSnapshot
@@ -50,6 +51,7 @@ struct UndoPlan {
     private let examplesMax: Int
     private let needsStrongKeys: Bool
     private let payloadBytesMax: Int
+    private let takesSlices: Bool
 
     private static let bytesPerPart = 48
 
@@ -68,6 +70,7 @@ struct UndoPlan {
         }
         examplesMax = try tool.arguments.integer("limit", in: 0...Int.max) ?? 5
         payloadBytesMax = try target.connection.setting("proto-max-bulk-len").flatMap { Int($0) } ?? Limits.bulkBytesMax
+        takesSlices = try target.connection.takesRestoredSlices()
         let progress = Progress(tool, "comparing")
         defer { progress.end() }
         for partition in past.keys.partitions {
@@ -88,9 +91,10 @@ struct UndoPlan {
             guard let key = then.living(at: now) else { return note(.expired, then) }
             if fetched == nil { fetched = try fetch(partition, target, at: now) }
             if fetched?.keys.isEmpty == false, let found = fetched?.keys[hash(key)] {
-                let present = VisibleKey(
+                var present = VisibleKey(
                     database: key.database, name: key.name, value: found.value, deadline: found.deadline,
                     fieldDeadlines: found.fieldDeadlines)
+                present.hasGaps = found.hasGaps
                 if key.showsSame(as: present) { return note(.same, key) }
                 return decide(.writtenSince, key, partition, present: present)
             }
@@ -110,7 +114,8 @@ struct UndoPlan {
         let state = try needsStrongKeys ? target.present.state(partition) : target.present.crdtState(partition)
         var keys: [UInt64: PresentKey] = [:]
         try state.loaded(partition: partition, at: now).forEachKey(of: past.keys) {
-            keys[hash($0)] = PresentKey(value: $0.value, deadline: $0.deadline, fieldDeadlines: $0.fieldDeadlines)
+            keys[hash($0)] = PresentKey(
+                value: $0.value, deadline: $0.deadline, fieldDeadlines: $0.fieldDeadlines, hasGaps: $0.hasGaps)
         }
         return (keys, state.withView { try? StateReader($0).head.context.versions } ?? VersionVector())
     }
@@ -118,7 +123,7 @@ struct UndoPlan {
     private mutating func decide(_ verdict: Verdict, _ key: VisibleKey, _ partition: Int, present: VisibleKey?) {
         if verdict == .gone || overwrites {
             let bytes = key.value.parts.reduce(key.name.count) { $0 + $1.count + Self.bytesPerPart }
-            if bytes > payloadBytesMax, WriteCommands.payload(of: key).count > payloadBytesMax {
+            if bytes > payloadBytesMax, largestPayloadBytes(of: key) > payloadBytesMax {
                 return note(.tooLarge, key)
             }
             writes[partition][hash(key)] = present != nil
@@ -131,6 +136,16 @@ struct UndoPlan {
         note(verdict, key, now: verdict == .gone ? nil : present?.brief ?? "removed again")
     }
 
+    private func largestPayloadBytes(of key: VisibleKey) -> Int {
+        guard takesSlices else { return WriteCommands.payload(of: key).count }
+        var bytes = 0
+        try? WriteCommands.exactPayloads(of: key) { payload, _ in
+            bytes = max(bytes, payload.count)
+            return true
+        }
+        return bytes
+    }
+
     private mutating func note(_ verdict: Verdict, _ key: VisibleKey, now: @autoclosure () -> String? = nil) {
         let index = verdict.rawValue
         counts[index].count += 1
@@ -141,12 +156,12 @@ struct UndoPlan {
     }
 
     /// Stops if the node rejects writes. A quota that must wait for a member does not delay other keys.
-    func carryOut(_ writer: UndoWriter, _ progress: Progress) throws(ToolFailure) {
+    func carryOut(_ writer: NodeWriter, _ progress: Progress) throws(ToolFailure) {
         for partition in past.keys.partitions where !writes[partition].isEmpty {
             let now = SystemClock.wallMilliseconds
             try past.forEachKey(in: partition) { (then) throws(ToolFailure) in
                 guard let replaces = writes[partition][hash(then)], let key = then.living(at: now) else { return }
-                try writer.restore(key, replaces: replaces)
+                try writer.write(key, replaces: replaces)
             }
             progress.show("\(writer.written) of \(writeCount) keys")
         }
@@ -168,9 +183,10 @@ extension VisibleKey {
         return left.isEmpty ? nil : key
     }
 
-    /// A restored stream has different cells but the same payload.
+    /// A stream that RESTORE has written has different cells but the same payload. That shows no gaps.
     fileprivate func showsSame(as other: VisibleKey) -> Bool {
         deadline == other.deadline && fieldDeadlines == other.fieldDeadlines
-            && (value == other.value || WriteCommands.payload(of: self) == WriteCommands.payload(of: other))
+            && (value == other.value
+                || !hasGaps && !other.hasGaps && WriteCommands.payload(of: self) == WriteCommands.payload(of: other))
     }
 }

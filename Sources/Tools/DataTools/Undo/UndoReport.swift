@@ -11,7 +11,7 @@ struct UndoReport {
     let plan: UndoPlan
     let into: String
     let tool: Tool
-    var writing: (writer: UndoWriter, sinceUnixMilliseconds: Int64)?
+    var writing: (writer: NodeWriter, sinceUnixMilliseconds: Int64)?
     var peersConfirmed = 0
     var missingIndexCount = 0
 

@@ -243,7 +243,7 @@ public enum UndoVerb {
         }
         if former.joined().isEmpty { return }
         let present = try entries(in: target.present.crdtState(SystemRecord.partition))
-        let writer = report.tool.isPreview ? nil : try NodeWriter(target.connection, keepsExisting: true)
+        let writer = report.tool.isPreview ? nil : try NodeWriter(target.connection)
         for (record, (former, present)) in zip(records, zip(former, present)) {
             let missing = former.filter { entry in !present.contains { $0.name == entry.name } }
             if missing.isEmpty { continue }
@@ -255,12 +255,12 @@ public enum UndoVerb {
             }
             try writer?.create(missing, of: record)
         }
-        try writer?.flush()
+        try writer?.finish()
         if let error = writer?.firstError { throw ToolFailure.refused("a search index was not restored: \(error)") }
     }
 
     private static func write(_ plan: UndoPlan, _ target: UndoTarget, _ report: inout UndoReport) throws {
-        let writer = try UndoWriter(target.connection)
+        let writer = try NodeWriter(target.connection, style: .yielding)
         let now = SystemClock.wallMilliseconds
         report.writing = (writer, now)
         report.say("writing \(plan.writeCount) keys from \(TimeText.utc(now)) on")
@@ -276,6 +276,10 @@ public enum UndoVerb {
         }
         let (confirmed, peers) = try target.confirmations()
         report.peersConfirmed = confirmed
+        do throws(ToolFailure) { try writer.check.finish(report.tool) } catch {
+            throw ToolFailure.refused(
+                "the undo is incomplete: \(error). Fix the cause, and run it again with the same time")
+        }
         report.say(
             "\(writer.written) keys written"
                 + (writer.kept > 0 ? ", \(writer.kept) left to clients that wrote them meanwhile" : "")

@@ -1,0 +1,222 @@
+/// A copy has to behave like its original. These tests know nothing of how keys are exported: they build random keys with
+/// writers on all nodes, and then send the same commands to the original and to each copy.
+import A2Admin
+import A2Base
+import A2Options
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2TestSupport
+import Testing
+
+/// K stands for the key, N for a small random number, and V for a random value.
+private struct KeyKind {
+    let name: String
+    var setup: [String] = []
+    let writes: [String]
+    /// They may change the key, and their replies do not depend on the time.
+    let probes: [String]
+
+    static let all = [
+        Self(name: "string", writes: ["SET K V", "APPEND K V", "SETRANGE K N V"], probes: ["GET K", "APPEND K x"]),
+        Self(name: "counter", writes: ["INCRBY K N", "DECR K"], probes: ["GET K", "INCRBY K N"]),
+        Self(name: "hll", writes: ["PFADD K V"], probes: ["PFCOUNT K", "PFADD K N"]),
+        Self(
+            name: "hash", writes: ["HSET K fN V", "HINCRBY K nN N", "HDEL K fN", "HEXPIRE K 1N00 FIELDS 1 fN"],
+            probes: ["HLEN K", "HMGET K fN nN", "HPEXPIRETIME K FIELDS 2 fN fN", "HDEL K fN"]),
+        Self(name: "set", writes: ["SADD K V N", "SREM K N"], probes: ["SCARD K", "SORT K ALPHA", "SREM K N"]),
+        Self(
+            name: "list", writes: ["RPUSH K V V", "LPUSH K V", "LPOP K"],
+            probes: ["LRANGE K 0 -1", "LPOP K", "RPOP K 2"]),
+        Self(
+            name: "zset", writes: ["ZADD K N V", "ZINCRBY K N.5 mN"], probes: ["ZRANGE K 0 -1 WITHSCORES", "ZPOPMIN K"]),
+        Self(
+            name: "json", setup: ["JSON.SET K $ {\"a\":[],\"n\":0}"],
+            writes: ["JSON.ARRAPPEND K $.a N", "JSON.NUMINCRBY K $.n N"], probes: ["JSON.GET K", "JSON.ARRPOP K $.a"]),
+        Self(
+            name: "stream", setup: ["XGROUP CREATE K g 0 MKSTREAM"],
+            writes: Array(repeating: "XADD K * f V", count: 4) + ["XREADGROUP GROUP g cN COUNT N STREAMS K >"],
+            probes: [
+                "XRANGE K - +", "XPENDING K g", "XREADGROUP GROUP g cN COUNT N STREAMS K >",
+                "XREADGROUP GROUP g cN STREAMS K 0", "XAUTOCLAIM K g cN 0 0 COUNT 2 JUSTID",
+            ]),
+        Self(name: "budget", setup: ["QUOTASET K 9000 0"], writes: ["DECRBY K N"], probes: ["GET K", "DECRBY K N"]),
+    ]
+}
+
+private final class Original {
+    private let cluster: SimulatedCluster
+    private var keys: [(name: String, kind: KeyKind)] = []
+    private(set) var probes: [[String]] = []
+
+    init(_ cluster: SimulatedCluster) {
+        self.cluster = cluster
+        for prefix in cluster.layout.hasKeyspace ? ["", "s:"] : [""] {
+            keys += KeyKind.all.filter { prefix.isEmpty || $0.name != "budget" }.map { (prefix + $0.name, $0) }
+        }
+        for (name, kind) in keys { _ = cluster.ask(cluster[1], kind.setup.map { words($0, name) }) }
+        cluster.awaitReplication()
+        for _ in 0..<12 {
+            for node in cluster.members {
+                _ = cluster.ask(
+                    node, keys.flatMap { name, kind in (0..<3).map { _ in words(cluster.pick(kind.writes), name) } })
+            }
+            cluster.pass(milliseconds: cluster.pick([1, 20, 300]))
+        }
+        // Its ledger would outlive a budget that expires.
+        for (name, kind) in keys where kind.name != "budget" && cluster.random(below: 2) == 0 {
+            cluster.ask(cluster.pick(cluster.members), "EXPIRE \(name) \(2000 + cluster.random(below: 1000))")
+        }
+        // A peer keeps its turns at a stream for ten seconds.
+        cluster.pass(milliseconds: 15_000)
+        for (name, kind) in keys {
+            probes +=
+                [["PEXPIRETIME", name]]
+                + (kind.probes + (0..<8).map { _ in cluster.pick(kind.probes) }).map { words($0, name) }
+            if kind.name == "stream" { probes.append(words("XREADGROUP GROUP g last STREAMS K >", name)) }
+        }
+    }
+
+    private func words(_ line: String, _ key: String) -> [String] {
+        line.words.enumerated().map { index, word in
+            if word == "K" { return key }
+            if word == "V" {
+                return "v\(cluster.random(below: 1000))" + String(repeating: "-", count: cluster.pick([0, 90]))
+            }
+            let isKeyword = index == 0 || word.count > 1 && word.allSatisfy(\.isUppercase)
+            return isKeyword
+                ? word
+                : word.split(separator: "N", omittingEmptySubsequences: false).joined(
+                    separator: "\(1 + cluster.random(below: 5))")
+        }
+    }
+
+    func expect(_ replies: [ReplyValue], of node: SimulatedNode, after export: String) {
+        for (probe, (wanted, found)) in zip(probes, zip(replies, cluster.ask(node, probes))) where wanted != found {
+            cluster.fail(
+                "after \(export), \(probe.joined(separator: " ")) gives \(found.leaves) instead of \(wanted.leaves)")
+        }
+    }
+}
+
+extension SimulatedCluster {
+    fileprivate func snapshot(_ line: String, on node: SimulatedNode) {
+        let (isSuccess, output) = run(.snapshot, line, on: node, main: SnapshotMain.run)
+        expect(isSuccess, "\(line): \(output)")
+    }
+
+    fileprivate func undo(_ line: String) -> (isSuccess: Bool, output: String) {
+        run(.undo, "\(line) --yes --node \(self[1].machine.host):6379", on: self[1], main: SnapshotMain.undo)
+    }
+
+    /// Copies of the cluster's keys on single nodes, by the name of their export.
+    fileprivate func makeCopies() -> [(export: String, node: SimulatedNode)] {
+        awaitBackup()
+        let copies = ["a snapshot", "a backup", "a backup into a directory"].map {
+            ($0, addSpareNode(mounting: store.copy()))
+        }
+        let first = copies[0].1
+        start(first)
+        awaitReady([first])
+        snapshot("save --cluster --node \(self[1].machine.host):6379 -o /tmp/now.a2s", on: first)
+        snapshot("restore /tmp/now.a2s --as-new-writes --into \(first.machine.host):6379", on: first)
+        restore("", on: copies[1].1)
+        restore("", on: copies[2].1, isIntoRunningNode: false)
+        return copies
+    }
+}
+
+@Suite(.longRunning, .needsDebugBuild) struct ExportBehaviourTests {
+    private static let options = ["snapshot-keep-hours=1", "backup-log-seconds=1"]
+
+    @Test(
+        "Restored and undone keys give the same replies as the original",
+        arguments: [
+            Layout(hasKeyspace: true, options: options), Layout(copies: 2, options: options),
+            Layout(regions: [1, 1], spills: true, hasSmallLimits: true, options: options),
+        ])
+    func sameReplies(layout: Layout) {
+        simulate(layout) { cluster in
+            cluster.scheduleBackups()
+            let original = Original(cluster)
+            let copies = cluster.makeCopies()
+            let time = cluster.unixMilliseconds
+            cluster.pass(milliseconds: 100)
+            let replies = cluster.ask(cluster[1], original.probes)
+            for (export, node) in copies { original.expect(replies, of: node, after: export) }
+            cluster.awaitReplication()
+            let (isSuccess, output) = cluster.undo("\(time) --key * --overwrite")
+            cluster.expect(isSuccess, output)
+            cluster.awaitReplication()
+            original.expect(replies, of: cluster[1], after: "an undo")
+        }
+    }
+
+    @Test("Strong keys keep their TTLs in a copy, although a clock has been set back") func clockSetBack() {
+        simulate(Layout(regions: [1], hasKeyspace: true, options: Self.options)) { cluster in
+            cluster.expectedErrors.append("clock")
+            let node = cluster[1]
+            cluster.restart(node) { node.machine.wallOffsetMilliseconds += 3_600_000 }
+            cluster.ask(node, "SET s:early v")
+            node.machine.wallOffsetMilliseconds -= 3_600_000
+            cluster.pass(milliseconds: 3000)
+            let writes = [
+                "SET s:lock a EX 100", "SADD s:set a b", "EXPIRE s:set 100", "HSETEX s:hash EX 100 FIELDS 1 f v",
+            ]
+            _ = cluster.ask(node, writes.map(\.words))
+            let end = cluster.nowMilliseconds + 100_000
+            cluster.scheduleBackups()
+            let nodes = cluster.makeCopies() + [("no export", node)]
+            for (time, count) in [(end - 2000, "4"), (end + 2000, "1")] {
+                cluster.pass(milliseconds: Int(time - cluster.nowMilliseconds))
+                for (_, copy) in nodes {
+                    cluster.expect("EXISTS s:early s:lock s:set s:hash", at: copy.id, gives: count)
+                }
+            }
+        }
+    }
+
+    @Test("An undo into a cache that is too small says that keys are missing") func evictedKeys() {
+        simulate(Layout(regions: [1], options: Self.options + ["maxmemory-policy=allkeys-lru"])) { cluster in
+            _ = cluster.ask(cluster[1], (0..<60).map { ["SETRANGE", "k\($0)", "100000", "v"] } + [["FLUSHALL"]])
+            cluster.ask(cluster[1], "CONFIG SET maxmemory 3mb")
+            let (isSuccess, output) = cluster.undo("flush --force")
+            let missingCount = 60 - (cluster.ask(cluster[1], "DBSIZE").integer ?? 0)
+            cluster.expect(!isSuccess && output.contains("\(missingCount) of the written keys are missing"), output)
+        }
+    }
+
+    @Test("SCAN and DBSIZE miss no key across a conversion", arguments: ["*", "jobs:*"]) func scanAcrossConversions(
+        pattern: String
+    ) {
+        simulate(Layout()) { cluster in
+            let names = (0..<60).map { "jobs:\($0)" }
+            _ = cluster.ask(cluster[1], names.map { ["SET", $0, "v"] } + [["WAIT", "2", "0"]])
+            for conversion in ["ADOPT jobs PREFIX jobs: FORCE", "RELEASE jobs"] {
+                var found: Set<String> = []
+                var cursor = "0"
+                var isConverted = false
+                repeat {
+                    let page = cluster.ask(cluster[2], "SCAN \(cursor) MATCH \(pattern) COUNT 5").leaves
+                    cursor = page[0]
+                    found.formUnion(page.dropFirst())
+                    guard found.count >= 10, !exchange(&isConverted, with: true) else { continue }
+                    var isDone = false
+                    let join = cluster.concurrently {
+                        let client = cluster.client(3)
+                        while !isDone {
+                            let count = client.call("DBSIZE")
+                            cluster.expect(count.integer == 60, "DBSIZE is \(count.leaves)")
+                            cluster.pass(milliseconds: 2)
+                        }
+                    }
+                    cluster.ask(cluster[1], "A2.KEYSPACE " + conversion)
+                    cluster.pass(milliseconds: 500)
+                    isDone = true
+                    join()
+                } while cursor != "0"
+                cluster.expect(found == Set(names), "across \(conversion), SCAN finds \(found.count) keys")
+            }
+        }
+    }
+}
