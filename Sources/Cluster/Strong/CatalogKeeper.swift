@@ -49,8 +49,6 @@ public final class CatalogKeeper {
     private let node: Node
     private var creator: KeyspaceCreator
     private var answers: [Answer] = []
-    /// By ticket.
-    private var absorptions: [UInt64: Absorption] = [:]
     private var progress: [KeyspaceID: Progress] = [:]
     private var seenGeneration: UInt64 = 0
     private var drops: [(ticket: UInt64, ids: [KeyspaceID], reply: String)] = []
@@ -72,27 +70,10 @@ public final class CatalogKeeper {
         now >= nextStepMilliseconds || node.cluster.keyspaces.generation != seenGeneration
     }
 
-    public func submit(_ request: KeyspaceRequest, ticket: UInt64, now: Int64) {
-        var absorption = Absorption(request, in: node.cluster.keyspaces.contents)
-        start(absorption?.nextRequest() ?? request, ticket: ticket, now: now)
-        absorptions[ticket] = absorption
-    }
-
     /// Call after each step.
-    public func takeAnswers(now: Int64) -> [Answer] {
-        exchange(&answers, with: []).compactMap { answer in
-            switch absorptions[answer.ticket]?.step(after: answer.reply) ?? .reply(answer.reply) {
-            case .submit(let request):
-                start(request, ticket: answer.ticket, now: now)
-                return nil
-            case .reply(let reply):
-                absorptions[answer.ticket] = nil
-                return (answer.ticket, reply)
-            }
-        }
-    }
+    public func takeAnswers() -> [Answer] { exchange(&answers, with: []) }
 
-    private func start(_ request: KeyspaceRequest, ticket: UInt64, now: Int64) {
+    public func submit(_ request: KeyspaceRequest, ticket: UInt64, now: Int64) {
         nextStepMilliseconds = now
         let catalog = node.cluster.keyspaces.contents.catalog
         if case .change(let id, let change) = request {
@@ -102,7 +83,7 @@ public final class CatalogKeeper {
         if let gate = node.shutGate { return answers.append((ticket, "-" + gate.text)) }
         switch request {
         case .change: break
-        case .create(let definition), .replace(let definition): creator.begin(definition, ticket: ticket, now: now)
+        case .create(let definition): creator.begin(definition, ticket: ticket, now: now)
         case .release(let id, let pause): conversions.release(id, pauseMilliseconds: pause, ticket: ticket, now: now)
         case .drop(let name):
             let ids = catalog.entries.filter { !$0.isDropped && $0.definition?.name == name }.map(\.id)

@@ -168,8 +168,8 @@ private struct Recipe {
         arguments: [
             ("app:lock:order:#", "PING", "PREFIX app:lock:order:"), ("lock-#", "PING", "PREFIX lock-"),
             ("cronlock", "PING", "PREFIX cronlock"),
-            ("app:lock:#", "MSET app:lock:x 1 app:owner 1", "PREFIX app: REPLACE"),
-            ("lock:#", "MSET lock:x 1 owner 1", "db0 DB 0 REPLACE"),
+            ("app:lock:#", "MSET app:lock:x 1 app:owner 1", "PREFIX app:"),
+            ("lock:#", "MSET lock:x 1 owner 1", "db0 DB 0"),
         ])
     func cures(key: String, other: String, wanted: String) {
         simulate(Layout()) { cluster in
@@ -182,6 +182,12 @@ private struct Recipe {
             let cure = cluster.cure() ?? ""
             cluster.expect(cure.hasSuffix(wanted), "the cure is \(cure)")
             cluster.pass(milliseconds: 3000)
+            if other != "PING" {
+                let advice = cluster.ask(cluster[2], "A2.HEALTH").leaves
+                cluster.expect(advice.contains { $0.contains("covers the keyspaces mail:") }, "no keyspace is named")
+                cluster.expect(cure, at: 1, gives: "ERR the keys overlap")
+                cluster.ask(cluster[1], "A2.KEYSPACE RELEASE mail")
+            }
             cluster.expect(cure, at: 1, gives: "OK")
             let next = "SET \(key.replacing("#", with: "3")) 1 NX"
             cluster.cutting(cluster.paths(cluster[3])) {
@@ -190,27 +196,6 @@ private struct Recipe {
             }
             cluster.expect("GET app:mail:1", at: 2, gives: "kept")
             cluster.expect(cluster.ask(cluster[2], "A2.KEYSPACE OF app:mail:1") != .null, "a key is no longer strong")
-        }
-    }
-
-    @Test("An ADOPT that fails gives the keyspaces that it was to replace their keys back") func failedAbsorption() {
-        simulate(Layout()) { cluster in
-            cluster.ask(cluster[1], "A2.KEYSPACE CREATE mail PREFIX app:mail:")
-            cluster.ask(cluster[1], "SET app:mail:1 kept")
-            var isMixing = true
-            let join = cluster.concurrently {
-                let client = cluster.client(2)
-                while isMixing {
-                    client.call("RENAME app:draft other")
-                    cluster.pass(milliseconds: 50)
-                }
-            }
-            cluster.expect("A2.KEYSPACE ADOPT app PREFIX app:", at: 1, gives: "ERR the keys overlap")
-            cluster.expect("A2.KEYSPACE ADOPT app PREFIX app: REPLACE", at: 1, gives: "ERR nothing was changed")
-            isMixing = false
-            join()
-            cluster.expect("A2.KEYSPACE OF app:mail:1", at: 3, gives: "mail")
-            cluster.expect("GET app:mail:1", at: 3, gives: "kept")
         }
     }
 

@@ -282,6 +282,22 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A conversion outlasts a request that gets no answer") func unansweredReport() {
+        simulate(Layout(options: ["strong-timeout=1000"])) { cluster in
+            _ = cluster.ask(cluster[1], ["SET v:k kept", "WAIT 2 0"].map(\.words))
+            var isRepeated = false
+            cluster.onProbe = { _, name in
+                isRepeated = isRepeated || name == "a member repeats its report of a conversion"
+            }
+            let join = cluster.concurrently { cluster.expect(adopt, at: 1, gives: "OK") }
+            cluster.pass(milliseconds: 1000)
+            cluster.isolate(cluster[3]) { cluster.pass(milliseconds: 2500) }
+            join()
+            cluster.expect(isRepeated, "every request was answered")
+            cluster.expect("GET v:k", at: 3, gives: "kept")
+        }
+    }
+
     @Test("A restart of the copier aborts, because it has missed deletions") func restartedCopier() {
         simulate(Layout()) { cluster in
             cluster.ask(cluster[1], "SET v:k 1")

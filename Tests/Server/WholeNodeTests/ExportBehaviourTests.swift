@@ -186,6 +186,29 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("SCAN returns each key of a large table once, whatever the number of its buckets") func scanOfLargeTables() {
+        simulate(Layout(regions: [1], hasKeyspace: true)) { cluster in
+            var names: [String] = []
+            for count in [300, 700, 1500, 2500] {
+                let added = (names.count / 2..<count).flatMap { ["{tag}\($0)", "s:\($0)"] }
+                _ = cluster.ask(cluster[1], added.map { ["SET", $0, "v"] })
+                names += added
+                for prefix in ["", "s:"] {
+                    var found: [String] = []
+                    var cursor = "0"
+                    repeat {
+                        let page = cluster.ask(cluster[1], "SCAN \(cursor) MATCH \(prefix)* COUNT 50").leaves
+                        cursor = page[0]
+                        found += page.dropFirst()
+                    } while cursor != "0" && found.count <= names.count
+                    let wanted = names.filter { $0.hasPrefix(prefix) }
+                    cluster.expect(
+                        found.sorted() == wanted.sorted(), "SCAN finds \(found.count) of \(wanted.count) keys")
+                }
+            }
+        }
+    }
+
     @Test("SCAN and DBSIZE miss no key across a conversion", arguments: ["*", "jobs:*"]) func scanAcrossConversions(
         pattern: String
     ) {

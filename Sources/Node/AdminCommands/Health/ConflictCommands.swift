@@ -58,7 +58,7 @@ private func conflicts(_ call: inout Invocation) throws(CommandError) {
         call.reply.field("count", Int64(row.count))
         call.reply.field("last-hour", Int64(row.countOfLastHour(now: call.node.process.steadyMilliseconds())))
         let cure = row.cure(on: call.node)
-        call.reply.field("cure", cure.map { adoptCommand($0, on: call.node) } ?? "")
+        call.reply.field("cure", cure.map(adoptCommand) ?? "")
         call.reply.field("price", cure.map { price(of: $0, on: call.node) } ?? "")
         call.reply.bulk("samples")
         call.reply.array(row.samples.count)
@@ -113,24 +113,23 @@ private func price(of keyspace: KeyspaceDefinition, on node: Node) -> String {
     if node.cluster.withLock({ $0.peers.contains { $0.isPresent && !$0.isLinked } }) {
         text += ". All members must be up for the change"
     }
-    if case let names = replacedNames(by: keyspace, on: node), !names.isEmpty {
+    if case let names = coveredNames(by: keyspace, on: node), !names.isEmpty {
         text +=
-            ". FIRST STOP THE CLIENTS of \(names.joined(separator: ", ")): this replaces such keyspaces, and their locks "
-            + "could be granted twice until it has finished"
+            ". That prefix covers the keyspaces \(names.joined(separator: ", ")): first stop their clients and run "
+            + "A2.KEYSPACE RELEASE for each, since their locks could be granted twice until ADOPT has finished"
     }
     return text + ". To accept the conflicts instead, add their prefix to conflicts-ignore"
 }
 
-private func replacedNames(by keyspace: KeyspaceDefinition, on node: Node) -> [String] {
+private func coveredNames(by keyspace: KeyspaceDefinition, on node: Node) -> [String] {
     node.cluster.keyspaces.map.keyspaces.map(\.definition).filter(keyspace.covers).map(\.name)
 }
 
-private func adoptCommand(_ keyspace: KeyspaceDefinition, on node: Node) -> String {
+private func adoptCommand(_ keyspace: KeyspaceDefinition) -> String {
     let isPlain = keyspace.prefix.isEmpty || keyspace.prefix.withView(KeyspaceDefinition.isName)
     let prefix = isPlain ? keyspace.prefix.text : "'\(keyspace.prefix.text)'"
     let name = keyspace.name.hasSuffix(":") ? String(keyspace.name.dropLast()) : keyspace.name
     return "A2.KEYSPACE ADOPT \(name) DB \(keyspace.database)" + (prefix.isEmpty ? "" : " PREFIX " + prefix)
-        + (replacedNames(by: keyspace, on: node).isEmpty ? "" : " REPLACE")
 }
 
 @Sendable
@@ -154,7 +153,7 @@ private func recentConflicts(_ facts: HealthFacts) -> [Observation] {
             evidence: "at least \(counts.joined(separator: ", ")) in the last hour; see :conflicts",
             subject: "db\(database)",
             nextStep: "strong keys prevent this, but \(price(of: worst.cure, on: facts.node)). "
-                + "To make them strong: a2 console \(adoptCommand(worst.cure, on: facts.node))",
+                + "To make them strong: a2 console \(adoptCommand(worst.cure))",
             key: worst.row.samples.last?.key)
     }
 }

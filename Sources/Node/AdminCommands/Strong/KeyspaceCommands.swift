@@ -17,9 +17,9 @@ let keyspaceCommands: [Command] = [
             Command(
                 name: "ADOPT", arity: -3, impact: .administers, flags: changing,
                 arguments:
-                    "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]] [PAUSE milliseconds] [FORCE] [REPLACE]",
+                    "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]] [PAUSE milliseconds] [FORCE]",
                 summary:
-                    "Creates a keyspace as CREATE does, and moves the existing keys into it while clients use them. Their commands wait for a few round trips at the end. It changes nothing if that would take longer than PAUSE, or, without FORCE, if a client uses these keys together with others. With REPLACE it first releases the keyspaces that it covers. Stop their clients before that, because their locks could be granted twice until it has finished.",
+                    "Creates a keyspace as CREATE does, and moves the existing keys into it while clients use them. Their commands wait for a few round trips at the end. It changes nothing if that would take longer than PAUSE, or, without FORCE, if a client uses these keys together with others.",
                 since: "0.10.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
                 conflict: "all members must be up", handler: create),
             Command(
@@ -158,10 +158,9 @@ private func create(_ call: inout Invocation) throws(CommandError) {
     var definition = KeyspaceDefinition(name: arguments[2].string, database: call.session.database, prefix: [])
     if arguments.isWord(1, "adopt") { definition.adoption = ConversionOrder() }
     var index = 3
-    var replaces = false
     while index < arguments.count {
-        if definition.adoption != nil, arguments.isWord(index, "force") || arguments.isWord(index, "replace") {
-            if arguments.isWord(index, "force") { definition.adoption?.isForced = true } else { replaces = true }
+        if definition.adoption != nil, arguments.isWord(index, "force") {
+            definition.adoption?.isForced = true
             index += 1
             continue
         }
@@ -180,7 +179,7 @@ private func create(_ call: inout Invocation) throws(CommandError) {
         } else if definition.adoption != nil, arguments.isWord(index, "pause") {
             definition.adoption?.pauseMilliseconds = try call.pause(at: index + 1)
         } else if arguments.isWord(index, "voters") {
-            let options = ["db", "prefix", "commit", "voters", "pause", "force", "replace"]
+            let options = ["db", "prefix", "commit", "voters", "pause", "force"]
             end =
                 (index + 1..<arguments.count).first { options.contains(arguments[$0].string.lowercased()) }
                 ?? arguments.count
@@ -194,7 +193,7 @@ private func create(_ call: inout Invocation) throws(CommandError) {
         throw .fixed(
             "ERR this cluster follows a Redis server, which a strong keyspace would stop: finish the move first")
     }
-    call.effect = .host(.keyspaces(replaces ? .replace(definition) : .create(definition)))
+    call.effect = .host(.keyspaces(.create(definition)))
 }
 
 @Sendable

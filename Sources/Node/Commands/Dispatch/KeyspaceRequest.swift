@@ -9,8 +9,6 @@ import Synchronization
 
 public enum KeyspaceRequest: Sendable {
     case create(KeyspaceDefinition)
-    /// An adoption that releases the keyspaces which it covers.
-    case replace(KeyspaceDefinition)
     case change(KeyspaceID, KeyspaceChange)
     /// A trial only says what a recovery would lose.
     case recover(KeyspaceID, isTrial: Bool = false)

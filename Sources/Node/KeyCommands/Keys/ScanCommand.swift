@@ -1,5 +1,5 @@
 /// SCAN. A key that is present from the first call to the last is returned exactly once, even if the table is resized
-/// meanwhile.
+/// meanwhile. Only the conversion of a keyspace makes a scan start again.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -13,7 +13,7 @@ let scanCommands: [Command] = [
         name: "SCAN", arity: -2, flags: [.readOnly, .walks], reach: .scan, spread: .scan,
         arguments: "cursor [MATCH pattern] [COUNT count] [TYPE type]",
         summary:
-            "Lists the next batch of keys and a cursor to continue from. A key that is present throughout the scan appears exactly once.",
+            "Lists the next batch of keys and a cursor to continue from. A key that is present throughout the scan appears exactly once, unless its keyspace is converted meanwhile.",
         since: "2.8.0", group: "generic",
         complexity:
             "O(COUNT) per call, and O(N) to scan a database of N keys.",
@@ -29,12 +29,15 @@ let scanCommands: [Command] = [
 
 @Sendable
 private func scan(_ call: inout Invocation) throws(CommandError) {
-    guard let number = call.arguments[1].scanCursor else { throw .fixed("ERR invalid cursor") }
+    guard let given = call.arguments[1].scanCursor else { throw .fixed("ERR invalid cursor") }
+    let era = ScanEra(call)
+    let number = era.resuming(given)
     let options = try ScanOptions(call.arguments, from: 2, of: nil)
     let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys, on: call.node)
     let inKeyspace = KeyspaceCursor(number)
     let listed = call.listedPartitions
     walk.author = CursorAuthor(call)
+    walk.era = era
     walk.stopsAtScopeEnd = call.scopedPartitions != nil
     let reachesStrongKeys = walk.stopsAtScopeEnd || listed?.contains(0) ?? true
     if !call.partitions.isSingle, reachesStrongKeys, call.node.cluster.keyspaces.generation != 0 {
@@ -45,7 +48,7 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
         let next = later.first { $0.id.scanTag > (inKeyspace?.tag ?? -1) }
         walk.nextCursor = next.map { KeyspaceCursor(tag: $0.id.scanTag).number } ?? 0
         if let inKeyspace, let reply = call.session.strong.gathered?.first {
-            return call.replyScan(reply, from: inKeyspace, thenAt: walk.nextCursor)
+            return call.replyScan(reply, from: inKeyspace, thenAt: walk.nextCursor, era)
         }
     }
     let own = call.partitions.isSingle ? inKeyspace?.inner ?? number : number
@@ -59,14 +62,57 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     call.effect = .walk(walk.limited(to: listed))
 }
 
+/// A scan lists the CRDT keys first, so it would miss the keys that a RELEASE moves behind its cursor. Therefore the
+/// lowest bits of a cursor count the releases, and a call ends at a position that leaves them free. A scan with another count starts
+/// again. So does one that an ADOPT has sent to a keyspace with a cursor for CRDT keys.
+private enum ScanEra {
+    case ofCRDTKeys(mark: UInt64)
+    case inKeyspace
+    /// On spread data, those bits belong to the `CursorAuthor`.
+    case unmarked
+
+    private static let mask: UInt64 = 0xFF
+
+    init(_ call: borrowing Invocation) {
+        if call.partitions.isSingle {
+            self = .inKeyspace
+        } else if CursorAuthor(call) != nil {
+            self = .unmarked
+        } else {
+            let count =
+                call.node.cluster.keyspaces.generation == 0 ? 0 : call.node.cluster.keyspaces.contents.releaseCount
+            self = .ofCRDTKeys(mark: 1 + UInt64(count) % Self.mask)
+        }
+    }
+
+    /// The first position from this one on at which a call may end; nil if there is none.
+    static func end(from position: UInt64) -> UInt64? {
+        let fineMask = (mask + 1) << (64 - Partition.positionBits) - 1
+        return position > ~fineMask ? nil : (position + fineMask) & ~fineMask
+    }
+
+    func resuming(_ cursor: UInt64) -> UInt64 {
+        guard ScanCursor(cursor) != nil || KeyspaceCursor(cursor) != nil else { return cursor }
+        switch self {
+        case .ofCRDTKeys(let mark): return cursor & Self.mask == mark ? cursor & ~Self.mask : 0
+        case .inKeyspace: return KeyspaceCursor(cursor) == nil && cursor & Self.mask != 0 ? 0 : cursor & ~Self.mask
+        case .unmarked: return cursor
+        }
+    }
+
+    func marking(_ cursor: UInt64) -> UInt64 {
+        if cursor != 0, case .ofCRDTKeys(let mark) = self { cursor & ~Self.mask | mark } else { cursor }
+    }
+}
+
 extension Invocation {
     /// Passes on a strong keyspace's reply to SCAN, with a cursor that names the keyspace.
-    fileprivate func replyScan(_ inner: [UInt8], from start: KeyspaceCursor, thenAt following: UInt64) {
+    fileprivate func replyScan(_ inner: [UInt8], from start: KeyspaceCursor, thenAt following: UInt64, _ era: ScanEra) {
         let lines = inner.split(separator: 10, maxSplits: 3)
         var cursor = start
         cursor.inner = lines.count == 4 ? Array(lines[2].dropLast()).withView { $0.scanCursor } ?? 0 : 0
         reply.array(2)
-        reply.bulk(String(cursor.inner == 0 ? following : cursor.number))
+        reply.bulk(String(era.marking(cursor.inner == 0 ? following : cursor.number)))
         if lines.count == 4 { Array(lines[3]).withView { reply.append(encoded: $0) } } else { reply.array(0) }
     }
 }
@@ -119,6 +165,7 @@ private final class ScanWalk: Walk {
     var process: String?
     var finishesPartition = false
     var author: CursorAuthor?
+    var era: ScanEra?
     /// The cursor then names the next partition, whose home continues. Otherwise other partitions are skipped.
     var stopsAtScopeEnd = false
     /// Set once the call has enough keys, and only has to reach a position that its cursor can name.
@@ -165,7 +212,7 @@ private final class ScanWalk: Walk {
             }
             position = next
             guard isSatisfied, !finishesPartition else { continue }
-            end = end ?? (author == nil ? next : CursorAuthor.end(from: next))
+            end = end ?? (author == nil ? ScanEra.end(from: next) : CursorAuthor.end(from: next))
             if let end, next >= end { return stop(at: ScanCursor(partition: partition, position: end)) }
         }
     }
@@ -211,7 +258,7 @@ private final class ScanWalk: Walk {
         if let process, nextCursor != 0, let cursor = ScanCursor(nextCursor) {
             call.reply.bulk("\(process)-{\(partitionTags[cursor.partition])}-\(nextCursor)")
         } else {
-            call.reply.bulk(Int64(nextCursor))
+            call.reply.bulk(Int64(era?.marking(nextCursor) ?? nextCursor))
         }
         found.write(to: &call.reply)
     }

@@ -245,7 +245,13 @@ private final class RandomKeyWalk: Walk {
 private func databaseSize(_ call: inout Invocation) throws(CommandError) {
     let walk = CountWalk(database: call.session.database).limited(to: call.listedPartitions)
     walk.visible = call.withoutHiddenKeys(nil)
-    let countsStrongKeys = !call.partitions.isSingle && walk.coversStrongKeys
+    let gathered = call.session.strong.gathered
+    for reply in gathered ?? [] {
+        walk.count += Array(reply.dropFirst().dropLast(2)).withView {
+            Int(clamping: $0.canonicalInteger ?? 0) & (1 << 48 - 1)
+        }
+    }
+    let countsStrongKeys = gathered == nil && !call.partitions.isSingle && walk.coversStrongKeys
     for report in countsStrongKeys ? KeyspaceReport.all(on: call.node, includesAdopting: true) : []
     where report.keyspace.definition.database == call.session.database {
         if report.conversion == nil || call.strongConverted.contains(report.keyspace.id) {

@@ -23,6 +23,8 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
         public fileprivate(set) var declared: [KeyspaceDefinition] = []
         public fileprivate(set) var map = KeyspaceMap([])
         public fileprivate(set) var generation: UInt64 = 0
+        /// How often strong keys have become CRDT keys since the process started.
+        public fileprivate(set) var releaseCount = 0
 
         /// The keyspaces whose keys are still CRDT keys here.
         public var adopting: [Keyspace] {
@@ -104,9 +106,9 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
             edited.converted = edited.catalog.entries.filter { $0.order != nil && $0.isLive }
             let routed = edited.catalog.entries.filter(edited.routes)
             let before = Set(contents.catalog.entries.filter { $0.isOpen && contents.routes($0) }.map(\.id))
-            let hasConverted =
-                routed.contains { $0.order != nil && !before.contains($0.id) }
-                || before.subtracting(routed.map(\.id)).contains { edited.catalog[$0]?.isOpen == true }
+            let hasReleased = before.subtracting(routed.map(\.id)).contains { edited.catalog[$0]?.isOpen == true }
+            let hasConverted = hasReleased || routed.contains { $0.order != nil && !before.contains($0.id) }
+            if hasReleased { edited.releaseCount += 1 }
             edited.map = KeyspaceMap(
                 routed, declared: edited.declared, epoch: contents.map.epoch + (hasConverted ? 1 : 0))
             edited.generation += 1

@@ -44,7 +44,7 @@ final class CatalogDriver {
         keeper.step(&executor, adoptedGeneration: shared.followedKeyspaceGeneration, mayWrite: mayWrite, now: now)
         keeper.conversions.unstarted.removeAll { Converter.start($0, MigrationHost(shared)) }
         if exchange(&keeper.wantsSync, with: false), shared.node.diskGate == nil { shared.log?.mailbox.post(.sync) }
-        for (ticket, reply) in keeper.takeAnswers(now: now) {
+        for (ticket, reply) in keeper.takeAnswers() {
             tickets.removeValue(forKey: ticket)?(reply)
         }
         shared.voting.post(exchange(&keeper.inputs, with: []))

@@ -27,6 +27,7 @@ final class Converter {
     private var state = ConversionState()
     private var copiers: [UInt8] = []
     private var swept = PartitionSet()
+    private var fullSinceMilliseconds: Int64?
     /// The CRDT keys of the partitions that this node copies in an adoption.
     private var source: KeyCopier?
     /// Notices a flush, which would remove only one of a key's two copies.
@@ -34,6 +35,7 @@ final class Converter {
 
     /// How long commands are watched for CROSSKEYSPACE before an adoption.
     private static let trialMilliseconds: Int64 = 2000
+    private static let memoryWaitMillisecondsMax: Int64 = 15_000
     private static let clockLeadMillisecondsMax: Int64 = 30_000
 
     /// Returns whether the thread has started.
@@ -89,13 +91,14 @@ final class Converter {
             if entry.isReturned { return entry.outcome }
             check()
             let bytes = host.keyspaces.callOwner(report.call(to: id))
-            let hasSentKeys = !exchange(&report.batch, with: CopyBatch()).copies.isEmpty
+            // The report is repeated with its keys. The owner ends the attempt if it hears nothing for long.
             guard let answer = bytes?.withView(OwnerAnswer.init(decoding:)) else {
-                fail("a request to the keyspace got no answer; try again")
+                probe("a member repeats its report of a conversion")
                 if faults.contains(.thawsAlone) { node.cluster.keyspaces.setStance(.servesUntilFreeze, on: id) }
                 MigrationHost.sleep(milliseconds: 100)
                 continue
             }
+            let hasSentKeys = !exchange(&report.batch, with: CopyBatch()).copies.isEmpty
             if answer.state.attempt > report.order.attempt { return nil }
             guard answer.state.isUnderWay else {
                 let end = answer.state
@@ -106,9 +109,13 @@ final class Converter {
             report.stage = max(stage, .copying)
             copiers = state.copiers
             if report.failure.isEmpty, !copiers.isEmpty, state.attempt == report.order.attempt {
-                if report.order.isAdoption { adopt(answer) } else { release(answer, wasFrozen: wasFrozen) }
+                if report.order.isAdoption {
+                    adopt(answer)
+                } else if !awaitsMemory {
+                    release(answer, wasFrozen: wasFrozen)
+                }
             }
-            let isWalking = stage == .copying && (hasSentKeys || !answer.batch.copies.isEmpty)
+            let isWalking = stage == .copying && !awaitsMemory && (hasSentKeys || !answer.batch.copies.isEmpty)
             if report.stage == stage, !isWalking { MigrationHost.sleep(milliseconds: state.phase == .frozen ? 2 : 10) }
         }
         return nil
@@ -144,7 +151,7 @@ final class Converter {
         if let reason = flushes.breakReason { fail(reason) }
         if host.migrationTerms(for: definition) == .refused { fail("the database is moving from or to a Redis server") }
         if node.isLoading || node.shutGate != nil { fail("writes are refused") }
-        if node.memory.isFullForStrongKeys { fail("maxmemory leaves no room for a second copy of the keys") }
+        checkMemory()
         if let commands = node.cluster.keyspaces.obstacles.withLock({ $0[id] }) {
             fail(
                 "a client uses these keys together with others (\(commands)), and would get CROSSKEYSPACE; "
@@ -152,12 +159,27 @@ final class Converter {
         }
     }
 
+    /// The tier or eviction may make room for the second copy. The conversion waits for that only before the freeze.
+    private func checkMemory() {
+        let now = SystemClock.monotonicMilliseconds
+        fullSinceMilliseconds = node.memory.isFullForStrongKeys ? fullSinceMilliseconds ?? now : nil
+        guard let since = fullSinceMilliseconds else { return }
+        let mayFindRoom = node.memory.hasTier || node.memory.evictionPolicy != .noEviction
+        if !mayFindRoom || node.memory.stallsPeers || now - since > Self.memoryWaitMillisecondsMax {
+            fail("maxmemory leaves no room for a second copy of the keys")
+        }
+    }
+
+    private var awaitsMemory: Bool { fullSinceMilliseconds != nil && state.phase != .frozen }
+
     private func adopt(_ answer: OwnerAnswer) {
         let copied = state.partitions(copiedBy: node.id)
         let keys = source ?? KeyCopier(definition, partitions: copied, isOfKeyspace: false)
         if exchange(&source, with: keys) == nil { node.listeners.replicas.add(keys.feed.changes) }
         keys.copyAgain(answer.missing)
         if !answer.missing.isEmpty { report.stage = min(report.stage, .frozen) }
+        // The owner names a missing key only once, so that is noted also while the copy waits.
+        if awaitsMemory { return }
         if state.phase == .frozen, report.stage < .frozen {
             // From now on the commands go to the owner, who holds them.
             node.cluster.keyspaces.setStance(nil, on: id)
