@@ -626,7 +626,7 @@ _a2() {
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--into --db --strong --watch --check --cancel --back --source-address --force --ignore-obstacles --source-wins --pause --no-verify --writers-stopped --json -q --quiet --yes --no-input --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure -h --help"
+        [[ -n $words ]] || words="--into --db --strong --watch --check --cancel --back --accept-losses --source-address --force --ignore-obstacles --source-wins --pause --no-verify --writers-stopped --json -q --quiet --yes --no-input --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure -h --help"
         ;;
     "inspect log")
         case $previous in

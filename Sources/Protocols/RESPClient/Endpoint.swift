@@ -1,4 +1,5 @@
 /// Where a server is and how to log in: redis://[user[:password]@]host[:port][/db], unix://path, host:port.
+import A2TLS
 
 public struct Endpoint: Sendable, Equatable {
     public static let portDefault: UInt16 = 6379
@@ -164,5 +165,16 @@ extension String {
             at = index(after: at)
         }
         return nil
+    }
+}
+
+extension Endpoint {
+    /// Nil if this client presents no certificate anyway.
+    public var withoutCertificate: Endpoint? {
+        guard security?.profile.certificateFile.isEmpty == false else { return nil }
+        var endpoint = self
+        endpoint.security?.profile.certificateFile = ""
+        endpoint.security?.profile.keyFile = ""
+        return endpoint
     }
 }

@@ -141,7 +141,8 @@ class Fixture:
         perform(self.call, "DEL " + " ".join(prefix + name for prefix in PREFIXES for name in ("fields", "document")))
         self.redis.client.connection_pool.disconnect()
         with self.export("way back", "libraries", kinds=CLASSIC) as results:
-            self.move("--back")
+            # This server has no search module.
+            assert "a search index" in self.move("--back --accept-losses")
             results.append(Client(self.redis.port))
 
 

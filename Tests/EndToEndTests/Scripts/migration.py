@@ -327,6 +327,23 @@ def definitions():
     expect([library[1] for library in Client(source.port)("FUNCTION LIST")], [b"kept"])
 
 
+def losses():
+    """The way back needs no flush, and names what the source cannot hold before it loses it."""
+    source = Redis('rename-command FLUSHALL ""', 'rename-command FLUSHDB ""')
+    move = Move(source.address, 1, PATIENT)
+    client = move.nodes[0].call
+    Client(source.port)("MSET kept 1 deleted 1")
+    move("--yes")
+    for line in "DEL deleted", "INCR kept", "XADD events IDMP producer 1 * f v", "FT.CREATE titles SCHEMA n NUMERIC":
+        assert not isinstance(client(line), str), line
+    without_clients(source)
+    refusal = move("--back", status=1)
+    assert "second entry to events" in refusal and "a search index" in refusal, refusal
+    expect(client("INCR kept"), 3)
+    assert "second entry to events" in move("--back --accept-losses")
+    expect(Client(source.port)("MGET kept deleted"), [b"3", None])
+
+
 def redis_cluster():
     shards = [Redis("cluster-enabled yes", f"cluster-port {free_port()}") for _ in range(2)]
     for number, (shard, slots) in enumerate(zip(shards, ["0 8000", "8001 16383"])):

@@ -65,7 +65,7 @@ import Testing
         #expect(member.opened == [])
         member.run()
         #expect(member.opened.count == 1)
-        #expect(member.keeper.takeAnswers(now: 0).map(\.reply) == ["+OK"])
+        #expect(member.keeper.takeAnswers().map(\.reply) == ["+OK"])
     }
 
     @Test("A node never agrees to two overlapping wishes") func overlaps() {
@@ -105,7 +105,7 @@ import Testing
         member.run()
         member.keeper.handle(.recovered(new, .failed(damage: nil)), now: 400)
         #expect(
-            member.keeper.isDue(now: 400) && member.keeper.takeAnswers(now: 0).last?.reply.hasPrefix("-ERR") == true)
+            member.keeper.isDue(now: 400) && member.keeper.takeAnswers().last?.reply.hasPrefix("-ERR") == true)
     }
 
     @Test("The wish of a silent creator stays while that is a member, and is dropped afterwards") func orphan() {
@@ -135,7 +135,7 @@ import Testing
         member.harness.node.cluster.withLock { $0.peers = [peer] }
         member.create("s", prefix: "s:")
         member.run(milliseconds: 11_000)
-        #expect(member.keeper.takeAnswers(now: 0).map { $0.reply.hasPrefix("-ERR node 2 has not voted") } == [true])
+        #expect(member.keeper.takeAnswers().map { $0.reply.hasPrefix("-ERR node 2 has not voted") } == [true])
         #expect(member.entries.map(\.fieldNames) == [[]])
         #expect(member.harness("SET", "s:a", "v") == "+OK")
     }

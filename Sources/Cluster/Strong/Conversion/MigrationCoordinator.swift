@@ -135,7 +135,7 @@ public struct MigrationCoordinator {
         case .awaitVotes: actionStartMilliseconds + 15_000
         case .closeSourceAgain: actionStartMilliseconds + 10_000
         // Their time depends on the data. An adoption fails by itself if a member is silent.
-        case .awaitCopiedKeyspaces where hasKeyspaces, .awaitPartitions: .max
+        case .awaitCopiedKeyspaces where hasKeyspaces, .awaitPartitions, .copyChanges: .max
         default: actionStartMilliseconds + Self.preparationMillisecondsMax
         }
     }

@@ -17,9 +17,9 @@ let migrationCommands: [Command] = [
         subcommands: [
             Command(
                 name: "BACK", arity: -4, impact: .administers, flags: changing.union([.walks, .readsAllKeys]),
-                arguments: "host port [SENTINEL name] [DATABASES map] [FORCE]",
+                arguments: "host port [SENTINEL name] [DATABASES map] [LOSSES ACCEPT] [FORCE]",
                 summary:
-                    "Starts to replace the server's data by that of the cluster, which then forwards to it again. Without FORCE, the cluster must have switched from that server with the same databases.",
+                    "Starts to replace the server's data by that of the cluster, which then forwards to it again. It fails if the server cannot hold all of the data, unless such losses are accepted. Without FORCE, the cluster must have switched from that server with the same databases.",
                 since: "0.10.0", group: "a2", conflict: "all members must be up", handler: begin),
             Command(
                 name: "CANCEL", arity: 2, impact: .administers, flags: changing,
@@ -59,6 +59,7 @@ private func begin(_ call: inout Invocation) throws(CommandError) {
     var order = try call.sourceOrder(hostAt: 2, isForced: isForced)
     var migration = MigrationState(arguments.isWord(1, "back") ? .returning : .forwarding, step: call.randomWord())
     let scope: CommitScope = call.node.settings.text(.strongCommit) == "local" ? .local : .automatic
+    var acceptsLosses = false
     for index in stride(from: 4, to: arguments.count - 1, by: 2) {
         let value = arguments[index + 1]
         if arguments.isWord(index, "sentinel"), SourceOrder.isHost(value.raw) {
@@ -74,6 +75,10 @@ private func begin(_ call: inout Invocation) throws(CommandError) {
             let answer = MigrationState.Proposals(rawValue: value.string.lowercased())
         {
             migration.proposals = answer
+        } else if arguments.isWord(index, "losses"), arguments.isWord(index + 1, "accept"),
+            migration.phase == .returning
+        {
+            acceptsLosses = true
         } else {
             throw .syntax
         }
@@ -85,6 +90,7 @@ private func begin(_ call: inout Invocation) throws(CommandError) {
     if let stray = migration.wantedKeyspaces.first(where: { !targets.contains($0.database) }) {
         throw .built("ERR database \(stray.database) of this cluster is not among those that the move fills")
     }
+    call.node.cluster.source.acceptsLosses.withLock { $0 = acceptsLosses }
     call.effect = .walk(OrderWalk(order, migration: migration, isForced: isForced, call.node))
 }
 

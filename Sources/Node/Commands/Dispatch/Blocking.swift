@@ -63,6 +63,9 @@ extension Invocation {
         node.listeners[key.partitionIndex].noteUse(of: queue, waited, nowMilliseconds, node.listeners.interest)
         guard !key.isStandalone, var turns = node.listeners.interest.turns(of: queue, own: node.id) else { return nil }
         turns.pooledReplicas = node.cluster.withLock { $0.pooledReplicas }
+        if !group.isEmpty, node.cluster.source.isMigrating, node.cluster.source.phase(of: key.database) != nil {
+            node.listeners.interest.leaveToOneNode(&turns, generation: node.cluster.source.generation, nowMilliseconds)
+        }
         return turns
     }
 }

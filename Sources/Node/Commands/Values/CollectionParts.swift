@@ -79,4 +79,12 @@ extension KeyHandle {
         if let deadline { setDeadline(milliseconds: deadline) }
         return true
     }
+
+    /// Adds the parts to the key's collection of that type.
+    public func extend(_ type: ValueType, with parts: ByteView, partsPerElement: Int) -> Bool {
+        openDraft()
+        guard let collection = makeCollection(type) else { return false }
+        collection.fill(with: parts, partsPerElement: partsPerElement)
+        return true
+    }
 }

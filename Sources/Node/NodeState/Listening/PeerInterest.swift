@@ -96,6 +96,8 @@ public final class PeerInterest: Sendable {
         public static let omitsPause = Faults(rawValue: 1)
     }
 
+    private let oneNodeSince = Guarded<(generation: UInt64, milliseconds: Int64)>((0, 0))
+
     private var pauses: Bool { !Faults.injected.contains(.omitsPause) }
 
     /// Nil if no peer consumes the queue.
@@ -110,6 +112,20 @@ public final class PeerInterest: Sendable {
                 pauseMilliseconds: pauses ? delay + Self.marginMilliseconds : 0,
                 changedMilliseconds: state.own[queue]?.changedMilliseconds ?? 0)
         }
+    }
+
+    /// Before a stream goes back to Redis, one node delivers all entries in their order, which closes the gaps that the
+    /// turns have left. `generation` identifies the phase of the migration.
+    public func leaveToOneNode(_ turns: inout Turns, generation: UInt64, _ nowMilliseconds: Int64) {
+        let since = oneNodeSince.withLock { known in
+            if known.generation != generation { known = (generation, nowMilliseconds) }
+            return known.milliseconds
+        }
+        turns.nodes = Array(turns.nodes.prefix(1))
+        turns.turnMilliseconds = .max
+        // The other nodes have to hear of the migration, and then their last deliveries have to arrive.
+        turns.pauseMilliseconds *= 3
+        turns.changedMilliseconds = max(turns.changedMilliseconds, since)
     }
 
     // MARK: peer thread side

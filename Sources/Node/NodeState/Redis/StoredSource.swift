@@ -197,6 +197,8 @@ public final class SourceStatus: Sendable {
     public let forwardingClients = Atomic<Int>(0)
     /// It outlives the order, which a switch removes.
     public let outcome = Guarded(MigrationOutcome())
+    /// Of the latest A2.MIGRATION BACK on this node. A restart ends that attempt.
+    public let acceptsLosses = Guarded(false)
 
     public var report: SourceReport { current.withLock { $0 } }
     /// Rises when the order, the state of its move or the source's primaries have changed.

@@ -2,6 +2,7 @@
 import A2Base
 import A2Commands
 import A2Execution
+import A2Health
 import A2Keyspace
 import A2NodeState
 import A2OS
@@ -25,6 +26,7 @@ final class MigrationDriver {
         var request: MigrationProgress.Request?
         var source: SourceControl?
         var copier: ReturnCopier?
+        var losses: [String] = []
         var pendingGoals: [FollowRun.Goal]?
         var reachedGoals: [FollowRun.Goal]?
     }
@@ -71,12 +73,14 @@ final class MigrationDriver {
         case .enter(let phase):
             let hasBarrier = phase == .preparing || phase == .closed
             try record.enter(phase, barrier: hasBarrier ? record.client.versions(of: .all) : [])
-        case .checkMembers: try requireAllMembers()
+        case .checkMembers:
+            try requireAllMembers()
+            return laggingMember.map { "\($0) is still merging the writes of its peers" }
         case .awaitVotes: return try record.votes().obstacle
         case .connect: plan.source = try SourceControl(dialler)
         case .openSource:
             try source.open()
-            coordinator.outcome.warnings = source.warnings
+            coordinator.outcome.warnings = source.warnings + plan.losses
         case .follow: try follow()
         case .rest: MigrationHost.sleep(milliseconds: 20)
         case .cancel: try cancel(restoring: state.formerKeyspaces)
@@ -105,13 +109,14 @@ final class MigrationDriver {
             try requireNoCancel()
             return try host.holdsAllPartitions() ? nil : "this node is taking all partitions"
         case .copyBack: try copyBack()
-        case .copyChanges: try plan.copier?.copyChanges()
+        case .copyChanges: return try copyChanges()
         case .awaitLastWrites:
             let (votes, obstacle) = try record.votes()
             let isComplete = votes.allSatisfy { $0.versions.isEmpty || record.client.hasPassed($0.versions, in: .all) }
             return obstacle ?? (isComplete ? nil : "this node is behind another member")
         case .finishCopy:
             try plan.copier?.finish()
+            plan.losses = try plan.copier?.requireAcceptedLosses() ?? []
             try source.requireNoClient()
         case .finishReturn: try finishReturn()
         case .closeSourceAgain: return closeSourceAgain()
@@ -159,6 +164,12 @@ final class MigrationDriver {
     private func requireAllMembers() throws {
         guard let absent = node.unlinkedMembers.first else { return }
         throw FollowFailure.stop("node \(absent) is unreachable, and all members must be up")
+    }
+
+    /// The votes that follow have fixed deadlines, which such a member would miss.
+    private var laggingMember: String? {
+        let reports = node.health.peerReports(nowMilliseconds: node.process.steadyMilliseconds()).values.map(\.health)
+        return reports.filter { ($0.figures["lag-ms"] ?? 0) > 5000 }.map(\.name).min()
     }
 
     // MARK: The switch
@@ -225,11 +236,21 @@ final class MigrationDriver {
         try source.requireNoClient()
         // Its configuration file stays as it is, so a restart during the copy closes it again.
         for server in source.primaries { try server.open() }
-        plan.copier = try ReturnCopier(host, databases: order.databases, source: source)
+        let acceptsLosses = node.cluster.source.acceptsLosses.withLock { $0 }
+        plan.copier = try ReturnCopier(host, databases: order.databases, source: source, acceptsLosses: acceptsLosses)
         try plan.copier?.copyAll { keyCount in
             try requireNoCancel()
             record.publish(obstacle: "\(keyCount) keys are copied")
         }
+    }
+
+    /// A loss is refused before any client is held.
+    private func copyChanges() throws -> String? {
+        try requireNoCancel()
+        try plan.copier?.copyChanges()
+        if let obstacle = plan.copier?.obstacleOfGaps() { return obstacle }
+        try plan.copier?.requireAcceptedLosses()
+        return nil
     }
 
     private func requireNoCancel() throws {

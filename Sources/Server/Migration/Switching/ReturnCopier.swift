@@ -28,13 +28,21 @@ final class ReturnCopier {
     private var sentRecords: [SystemRecord: [SystemRecord.Entry]] = [:]
     private var unflushedBytes = 0
     private var keyCount = 0
+    private let acceptsLosses: Bool
+    /// The streams that the source cannot hold exactly; see `GroupHandle.gapEntryCount`.
+    private var gapEntryCounts: [WaitedKey: Int] = [:]
+    private var streamsWithIdempotentAdds: Set<WaitedKey> = []
+    private var fewestGaps = (count: Int.max, sinceMilliseconds: Int64(0))
+    private var refusedDefinitions: [String] = []
 
     private static let chunkBytes = 256 << 10
+    private static let gapPatienceMilliseconds: Int64 = 5000
     private static let replyMilliseconds = 60_000
     /// A primary expires keys by its own clock, so a key that is this close to its deadline may be gone there.
     private static let expiryMarginMilliseconds: Int64 = 120_000
 
-    init(_ host: MigrationHost, databases map: DatabaseMap, source: SourceControl) throws {
+    init(_ host: MigrationHost, databases map: DatabaseMap, source: SourceControl, acceptsLosses: Bool) throws {
+        self.acceptsLosses = acceptsLosses
         let databases = map.targets(below: host.node.clientDatabaseCount)
         self.host = host
         self.databases = databases
@@ -53,16 +61,7 @@ final class ReturnCopier {
 
     /// Replaces the source's keys.
     func copyAll(progress: (_ keyCount: Int) throws -> Void) throws {
-        if encoder.commands.databases.isWhole {
-            encoder.commands.append("FLUSHALL", then: ["SYNC"])
-        } else {
-            for database in databases {
-                encoder.commands.select(database)
-                encoder.commands.append("FLUSHDB", then: ["ASYNC"])
-            }
-        }
-        queue(for: connections[...])
-        try flush()
+        for connection in connections { try empty(connection) }
         try copyRecords()
         evictionCounts = try readEvictionCounts()
         try keys.forEachKey(send) { () throws(ReplicaFailure) in
@@ -73,6 +72,36 @@ final class ReturnCopier {
             }
         }
         try progress(keyCount)
+    }
+
+    /// Hosted services often disable the flush, so the keys are deleted one by one there.
+    private func empty(_ connection: Connection) throws {
+        func ask(_ words: [[UInt8]]) throws -> ReplyValue {
+            let reply = try connection.call(words, timeoutMilliseconds: Self.replyMilliseconds)
+            guard let error = reply.errorText else { return reply }
+            throw FollowFailure.stop("\(connection.endpoint) cannot be emptied: \(error)")
+        }
+        let map = encoder.commands.databases
+        if map.isWhole, (try? ask(.init(words: "FLUSHALL", "SYNC"))) != nil { return }
+        let filled = try KeyFetcher(connection).keyCounts().map(\.database)
+        for database in Set(filled + [0]).sorted() where map.target(of: database) != nil {
+            _ = try ask(.init(words: "SELECT", "\(database)"))
+            if (try? ask(.init(words: "FLUSHDB", "ASYNC"))) != nil { continue }
+            for index in try connection.call("FT._LIST").elements?.compactMap(\.bytes) ?? [] where database == 0 {
+                _ = try ask([Array("FT.DROPINDEX".utf8), index])
+            }
+            var cursor = Array("0".utf8)
+            repeat {
+                let page = try ask([Array("SCAN".utf8), cursor] + .init(words: "COUNT", "1000")).elements ?? []
+                cursor = page.first?.bytes ?? Array("0".utf8)
+                let deletions = page.last?.elements?.compactMap(\.bytes).map { [Array("DEL".utf8), $0] } ?? []
+                let replies = try connection.pipeline(deletions, timeoutMilliseconds: Self.replyMilliseconds)
+                if let error = replies.lazy.compactMap(\.errorText).first {
+                    throw FollowFailure.stop("\(connection.endpoint) cannot be emptied: \(error)")
+                }
+            } while cursor != Array("0".utf8)
+        }
+        _ = try ask(.init(words: "SELECT", "0"))
     }
 
     /// Brings the source's libraries, search indexes and aliases up to date. The flush has dropped its own indexes.
@@ -95,7 +124,7 @@ final class ReturnCopier {
             // The shards of a Redis Cluster may pass a definition on to each other.
             for error in try entries.map(record.overwriting).flatMap(errors) where !error.hasSuffix("already exists") {
                 guard record.row.moduleDatabase != nil else { throw FollowFailure.stop(error) }
-                host.warn("define a search index by hand, because \(error)")
+                if !refusedDefinitions.contains(error) { refusedDefinitions.append(error) }
             }
             sentRecords[record] = entries
         }
@@ -120,6 +149,50 @@ final class ReturnCopier {
         } while keys.strong.hasChanges
     }
 
+    /// Nil once no group has gaps, or they have stopped closing. One node delivers all entries meanwhile, the gaps first.
+    func obstacleOfGaps() -> String? {
+        let count = gapEntryCounts.values.reduce(0, +)
+        let now = SystemClock.monotonicMilliseconds
+        if count < fewestGaps.count { fewestGaps = (count, now) }
+        guard count > 0, now - fewestGaps.sinceMilliseconds < Self.gapPatienceMilliseconds else { return nil }
+        return "the consumers of \(names(of: gapEntryCounts.keys)) have \(count) older entries to read"
+    }
+
+    /// What the source will lack. Throws unless the operator has accepted that.
+    @discardableResult
+    func requireAcceptedLosses() throws -> [String] {
+        var losses = refusedDefinitions.map { "a search index or its part is left behind, because \($0)" }
+        if !gapEntryCounts.isEmpty {
+            losses.append(
+                "the groups of \(names(of: gapEntryCounts.keys)) get delivered entries again, because their consumers "
+                    + "have not read some older ones")
+        }
+        if !streamsWithIdempotentAdds.isEmpty {
+            losses.append("a repeated XADD with IDMP adds a second entry to \(names(of: streamsWithIdempotentAdds))")
+        }
+        guard losses.isEmpty || acceptsLosses else {
+            throw FollowFailure.stop("at the source, \(losses.joined(separator: "; ")). --accept-losses accepts that")
+        }
+        return losses
+    }
+
+    private func names(of streams: some Sequence<WaitedKey>) -> String {
+        let names = streams.map { Quoting.word($0.name) }.sorted()
+        return names.prefix(5).joined(separator: ", ") + (names.count > 5 ? " and \(names.count - 5) more" : "")
+    }
+
+    private func noteLosses(of fed: FedKey) {
+        var stream: StreamHandle?
+        if case .found(let cells) = fed.handle.peekCollection(.stream) { stream = StreamHandle(cells) }
+        let count = stream?.gapEntryCount ?? 0
+        gapEntryCounts[fed.key] = count > 0 ? count : nil
+        if stream?.hasIdempotentAdds == true {
+            streamsWithIdempotentAdds.insert(fed.key)
+        } else {
+            streamsWithIdempotentAdds.remove(fed.key)
+        }
+    }
+
     private func readEvictionCounts() throws -> [Int64?] {
         try connections.map { try SourceServer($0).info("stats").integer("evicted_keys") }
     }
@@ -137,6 +210,7 @@ final class ReturnCopier {
 
     private func send(_ fed: FedKey) {
         encoder.send(fed)
+        noteLosses(of: fed)
         let slot = Slots.slot(of: fed.handle.name)
         let shard = shards.firstIndex { $0.slots.contains { $0 ~= slot } } ?? 0
         keyCount += 1

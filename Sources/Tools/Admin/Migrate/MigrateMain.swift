@@ -49,6 +49,7 @@ private struct MigrationRun {
     init(_ tool: Tool) throws {
         let actions = ["check", "cancel", "back"].filter(tool.has)
         guard actions.count <= 1 else { throw UsageError("give only one of --check, --cancel and --back") }
+        guard tool.has("back") || !tool.has("accept-losses") else { throw UsageError("--accept-losses needs --back") }
         _ = try StrongChoice(tool.arguments.values("strong"))
         pause = try tool.arguments.duration("pause", in: .milliseconds(1) ... .seconds(3600))
         self.tool = tool
@@ -281,7 +282,7 @@ private struct MigrationRun {
                     "nothing was changed: the source must have no direct client while it gets the data")
             }
             try target.configureAll(source.login(isEncrypted: server.connections[0].isEncrypted))
-            try target.run(source.command("BACK"))
+            try target.run(source.command("BACK", options: tool.has("accept-losses") ? ["LOSSES", "ACCEPT"] : []))
             let end = try awaitSwitch()
             guard end.phase != nil else {
                 throw ToolFailure.refused("not switched back, and the cluster keeps the data: \(end["failure"])")

@@ -124,6 +124,13 @@ struct MigrationCheck {
                 tool.print("note: \(advice). It refuses CONFIG too, so the node tests that with a key")
             }
         }
+        // Without their arguments, these commands fail before they do anything.
+        for command in try ["RESTORE", "DEL"].filter({ try refuses($0) })
+            + (refuses("CLIENT", "LIST", "ID", "1") ? ["CLIENT LIST"] : [])
+        {
+            tool.print("note: \(name) refuses \(command), so --back will not work until you allow it")
+        }
+        if connection.isEncrypted, status.phase == nil { try checkCertificates(for: connection) }
         if try refuses("CLIENT", "UNBLOCK", "0") {
             tool.print("note: \(name) refuses CLIENT UNBLOCK, so forwarded blocking commands are repeated every 100 ms")
         }
@@ -132,6 +139,19 @@ struct MigrationCheck {
             "\(name) refuses CONFIG SET and CLIENT PAUSE, so the switch cannot close it: allow one of them, or move "
             + "all its writers and switch with --writers-stopped"
         if tool.has("yes") { report(obstacle: text) } else { tool.print("note: \(text)") }
+    }
+
+    /// The nodes present their own certificates to the source, and not that of this tool.
+    private mutating func checkCertificates(for connection: Connection) throws {
+        guard let anonymous = connection.endpoint.withoutCertificate else { return }
+        if (try? NodeAccess.connect(anonymous, tool: "migrate").call("PING")) != nil { return }
+        let session = try ClusterSession(target.connection)
+        for member in session.members
+        where try session.ask(member, "CONFIG", "GET", "tls-cert-file")?["tls-cert-file"]?.text?.isEmpty == true {
+            report(
+                obstacle: "\(connection.endpoint) demands a client certificate, and \(member.name) has none: "
+                    + "set its tls-cert-file and tls-key-file to one that the source trusts")
+        }
     }
 
     private func checkUsers() throws {
