@@ -212,6 +212,22 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A successor is not ready while a congested link holds back the owner's messages") func congestedOwner() {
+        simulate(Layout(hasKeyspace: true), mutation: ConsensusFaults.givesUpBesideOwner, symptom: "ready") { cluster in
+            cluster.ask(cluster[1], (0..<40).map { ["SET", "s:\($0)", String(repeating: "s:\($0)", count: 2000)] })
+            cluster.ask(cluster[1], "A2.KEYSPACE OWNER s 1")
+            for bytesPerMillisecond in [20, 28, 35] {
+                let former = cluster.voter(of: 3)
+                cluster.stop(cluster[3])
+                cluster.replaceDisk(of: cluster[3])
+                for path in cluster.paths(cluster[3]) { path.bytesPerMillisecond = bytesPerMillisecond }
+                cluster.start(cluster[3])
+                cluster.awaitReady([cluster[3]])
+                cluster.expect(cluster.voter(of: 3) != former, "the successor is ready without a vote")
+            }
+        }
+    }
+
     @Test("A distant successor gets its vote although the near voters keep committing") func distantSuccessor() {
         simulate(Layout(hasKeyspace: true), mutation: ConsensusFaults.ignoresRoundTrip, symptom: "ready") { cluster in
             let voter = cluster.voter(of: 3)

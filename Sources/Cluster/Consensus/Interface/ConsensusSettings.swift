@@ -55,6 +55,8 @@ public struct ConsensusFaults: OptionSet, Sendable {
     public static let skipsRegaining = ConsensusFaults(rawValue: 1 << 24)
     /// A new voter has to have the commit of the last tick, however distant it is.
     public static let ignoresRoundTrip = ConsensusFaults(rawValue: 1 << 25)
+    /// A node stops waiting for its vote after five seconds without entries, although the keyspace has an owner.
+    public static let givesUpBesideOwner = ConsensusFaults(rawValue: 1 << 26)
     /// The joint configuration ends before it is committed.
     public static let leavesJointEarly = ConsensusFaults(rawValue: 1 << 10)
     /// The candidate evaluates Q1 with the voters of its own log.

@@ -373,6 +373,7 @@ public final class ConsensusNode {
         case .ping(let sent): context.send(.pong(sentMilliseconds: sent, unixMilliseconds: unixMilliseconds), to: node)
         case .pong(let sent, let unix):
             context.links[Int(node)]?.clockMilliseconds = unix - context.now...unix - min(sent, context.now)
+            context.links[Int(node)]?.confirmedMilliseconds = min(sent, context.now)
             if link.clockMilliseconds == nil { context.announceClocks() }
             // A pause of either process must not count as distance: the estimate falls at once, and rises slowly.
             let sample = min(max(context.now - sent, 0), Self.roundTripMillisecondsMax)

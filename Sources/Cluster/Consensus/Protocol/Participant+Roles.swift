@@ -254,6 +254,7 @@ extension Participant {
     /// Without an owner that feeds this node, waiting would change nothing.
     private func reviewCatchUp() {
         guard var deadline = catchUpDeadlineMilliseconds else { return }
+        let patience = context.settings.quorumLossMilliseconds
         var isLoaded = false
         if let report = view.current?.report, report.service != nil {
             let index = catchUpIndex ?? report.commit
@@ -261,16 +262,20 @@ extension Participant {
             isLoaded = !report.hasCopy(on: context.node) || feed.isConsistent && feed.position.index >= index
             let own = report.configuration.voters.filter { $0.node == context.node }
             if isLoaded, own.isEmpty || own.map(\.id) == [log.id] && report.isConfigurationFinal {
-                deadline = context.now
+                catchUpDeadlineMilliseconds = nil
+                return
             }
         }
-        if !isLoaded, !feed.isIdle { deadline = context.now + context.settings.quorumLossMilliseconds }
+        if !isLoaded, !feed.isIdle { deadline = context.now + patience }
         // On a narrow link the owner's reports, even its first, wait behind the entries, so those are the sign of progress.
-        if deadline > context.now, log.commit < view.latest?.report.commit ?? .max {
-            let fedMilliseconds = draft.isReceiving ? context.now : acceptMilliseconds
-            deadline = max(deadline, fedMilliseconds + context.settings.quorumLossMilliseconds)
+        if log.commit < view.latest?.report.commit ?? .max {
+            deadline = max(deadline, (draft.isReceiving ? context.now : acceptMilliseconds) + patience)
         }
-        catchUpDeadlineMilliseconds = deadline > context.now ? deadline : nil
+        // An owner may still be changing the voters. A congested link may not have delivered its first message yet.
+        let mayHaveOwner = view.current != nil || !context.hasHeardLinks(since: deadline - patience / 2)
+        let waitsLonger = mayHaveOwner && !context.faults.contains(.givesUpBesideOwner)
+        let end = deadline + (waitsLonger ? context.settings.changeTimeoutMilliseconds : 0)
+        catchUpDeadlineMilliseconds = end > context.now ? deadline : nil
     }
 
     private func serve(_ tenure: Tenure) {

@@ -17,6 +17,8 @@ final class ProtocolContext {
         let end: LinkEnd
         var heardMilliseconds: Int64
         var roundTripMilliseconds: Int64?
+        /// When the latest answered ping was sent. All that the other node had sent before then has arrived.
+        var confirmedMilliseconds = Int64.min
         /// See `ConsensusEvent.clocks`.
         var clockMilliseconds: ClosedRange<Int64>?
     }
@@ -80,6 +82,11 @@ final class ProtocolContext {
 
     func isReachable(_ node: UInt8) -> Bool {
         links[Int(node)].map { isRecent($0.heardMilliseconds, from: node) } ?? false
+    }
+
+    /// Whether no link still carries a message that was sent before this time.
+    func hasHeardLinks(since milliseconds: Int64) -> Bool {
+        linkedNodes.allSatisfy { (links[Int($0)]?.confirmedMilliseconds ?? .max) >= milliseconds }
     }
 
     func announceClocks() {
