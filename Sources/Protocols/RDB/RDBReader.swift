@@ -31,12 +31,16 @@ public final class RDBReader {
     public private(set) var libraries: [[UInt8]] = []
     /// The number of records that belong to a module but to no key.
     public private(set) var moduleRecords = 0
+    /// The short strings in those records, in their order. They include the names that the module keeps.
+    public private(set) var moduleWords: [[UInt8]] = []
     /// The number of deadlines that KeyDB has for single members.
     public private(set) var expiringMemberCount = 0
     public private(set) var isChecksummed = false
     private var key = ByteBuffer(capacity: 256)
     private var string = ByteBuffer(capacity: 256)
     private var parts = NameList()
+
+    public static let moduleWordsMax = 1 << 18
 
     /// The name of the key last returned. Like `value`, it is valid until the next call.
     public var name: ByteView { key.view }
@@ -88,7 +92,7 @@ public final class RDBReader {
             case 0xF8: _ = try length()
             case 0xF7:
                 for _ in 0..<3 { _ = try length() }
-                try skipModuleValues()
+                try skipModuleValues(keepsWords: true)
                 moduleRecords += 1
             case 0xF6: throw unsupported("a function in the format of a Redis 7 release candidate")
             case 0xF5: libraries.append(try wholeString())
@@ -203,13 +207,15 @@ public final class RDBReader {
     }
 
     /// Skips a module's values up to their end marker.
-    private func skipModuleValues() throws(RDBFailure) {
+    private func skipModuleValues(keepsWords: Bool = false) throws(RDBFailure) {
         while true {
             switch try length() {
             case 0: return
             case 1, 2: _ = try length()
             case 3: try input.read(4) { _ in }
             case 4: try input.read(8) { _ in }
+            case 5 where keepsWords && moduleWords.count < Self.moduleWordsMax:
+                if case let word = try wholeString(), word.count <= 256 { moduleWords.append(word) }
             case 5: try skipString()
             case let code: throw damaged("a module's value of unknown kind \(code)")
             }

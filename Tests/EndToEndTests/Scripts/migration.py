@@ -312,9 +312,10 @@ def definitions():
     for name in "kept", "deleted":
         old("FUNCTION LOAD", f"#!lua name={name}\nredis.register_function('{name}', function() return 1 end)")
     move()
-    expect(old("_FT._CREATEIFNX i"), b"OK")
+    expect([old("_FT._CREATEIFNX i"), old("FT.ALIASADD later i")], [b"OK", b"OK"])
     assert "only the cluster has the search index extra" in move("--yes")
     assert b"i" in client("FT._LIST")
+    expect([client(f"FT.INFO {alias}")[1] for alias in ("a", "later")] + client("FT.DICTDUMP d"), [b"i", b"i", b"lamp"])
     expect(client("FUNCTION DELETE deleted"), b"OK")
     without_clients(source)
     log, hold = (write(f"redis{source.port}/{name}", "") for name in ("definitions", "hold"))

@@ -167,6 +167,22 @@ private let regions = Layout(regions: [1, 1, 1])
         }
     }
 
+    @Test("The cluster keeps its strong keys if the old server is lost just after the way back") func lostSource() {
+        simulate(Layout()) { cluster in
+            let story = MoveStory(cluster, hasKeyspace: true)
+            story.turn(toSwitched: true)
+            story.stopClients()
+            let count = cluster.ask(cluster[1], "GET s:2").text ?? ""
+            story.begin()
+            story.awaitPhase("forwarding")
+            story.end()
+            cluster.pass(milliseconds: 3000)
+            cluster.ask(cluster[1], "A2.MIGRATION CANCEL")
+            cluster.wait { cluster.client(2).call("A2.KEYSPACE OF s:").text == "db0-s:" ? nil : "no keyspace returns" }
+            cluster.expect("GET s:2", at: 2, gives: count)
+        }
+    }
+
     @Test(
         "After a cancellation no node accepts a write until the operator opens the copy",
         arguments: [regions, Layout(copies: 2)])

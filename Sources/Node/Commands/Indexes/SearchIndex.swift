@@ -20,6 +20,9 @@ public final class SearchIndex: StoredIndex, @unchecked Sendable {
 
     private static let bytesMax = 1 << 20
 
+    /// Whether these arguments of FT.CREATE differ from its own at most in their spelling and in defaults.
+    public func hasSameSchema(as other: [[UInt8]]) -> Bool { words == other || schema == (try? Schema(words: other)) }
+
     public init(
         name: [UInt8], words written: [[UInt8]], sinceUnixMilliseconds: Int64? = nil, nowMilliseconds: Int64 = 0
     )

@@ -1,7 +1,7 @@
 /// The schema of an index: which keys are documents, and how their fields are indexed.
 import A2Base
 
-public struct Schema: Sendable {
+public struct Schema: Equatable, Sendable {
     public enum KeyType: String, Sendable {
         case hash = "HASH"
         case json = "JSON"
@@ -27,11 +27,18 @@ public struct Schema: Sendable {
 
     static var fieldCountMax: Int { 1024 }
 
+    public static func == (left: Schema, right: Schema) -> Bool {
+        (left.keyType, left.prefixes, left.score, left.language, left.customStopWords, left.fields)
+            == (right.keyType, right.prefixes, right.score, right.language, right.customStopWords, right.fields)
+            && [left.filter, left.languageField, left.scoreField, left.payloadField]
+                == [right.filter, right.languageField, right.scoreField, right.payloadField]
+    }
+
     func field(named name: [UInt8]) -> Int? { fields.firstIndex { $0.name == name } }
 }
 
-public struct Field: Sendable {
-    public enum Kind: Sendable {
+public struct Field: Equatable, Sendable {
+    public enum Kind: Equatable, Sendable {
         case text(weight: Double)
         /// Without a separator a value is one tag.
         case tag(separator: UInt8?)
@@ -90,7 +97,7 @@ public struct Field: Sendable {
     var hasSortKeys: Bool { has(.sortable) && (isTag || textWeight != nil) }
 }
 
-public struct VectorFormat: Sendable {
+public struct VectorFormat: Equatable, Sendable {
     public enum Element: String, Sendable {
         case float32 = "FLOAT32"
         case float64 = "FLOAT64"
@@ -116,7 +123,7 @@ public struct VectorFormat: Sendable {
     }
 
     /// The options of HNSW that FT.INFO repeats. No graph is built: queries scan `SignCodes`.
-    public struct Graph: Sendable {
+    public struct Graph: Equatable, Sendable {
         public internal(set) var edgeCount = 16
         public internal(set) var constructionWidth = 200
         public internal(set) var searchWidth = 10

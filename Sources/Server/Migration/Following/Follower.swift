@@ -138,6 +138,7 @@ final class FollowRun: Sendable {
     let order: SourceOrder
     let login: SourceLogin
     let isOfMigration: Bool
+    let searchNames = SearchNames()
     /// Nil until the source's shards are known.
     fileprivate let positions = Guarded<SourcePositions?>(nil)
     private let hasStopped = Atomic<Bool>(false)

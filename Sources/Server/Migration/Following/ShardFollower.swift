@@ -86,7 +86,11 @@ final class ShardFollower {
     private func load(_ link: PrimaryLink, at start: StreamPosition) throws(FollowFailure) {
         let dump = try FollowFailure.linking { try SpoolFile(in: run.host.spoolDirectory) }
         let (checked, keyCount) = try receive(dump, link)
-        if checked.moduleRecords > 0 { run.host.warn("the settings of \(link.endpoint)'s modules are not copied") }
+        if run.isOfMigration {
+            run.searchNames.note(checked.moduleWords, areAll: checked.moduleWords.count < RDBReader.moduleWordsMax)
+        } else if checked.moduleRecords > 0 {
+            run.host.warn("the settings of \(link.endpoint)'s modules are not copied")
+        }
         if checked.expiringMemberCount > 0 {
             throw .stop("\(link.endpoint) has members with EXPIREMEMBER, which a2 lacks. \(FollowFailure.remedy)")
         }
@@ -229,10 +233,13 @@ final class ShardFollower {
     /// Returns the reason why the command cannot be applied.
     private func apply(_ arguments: Arguments, _ database: inout Int, _ entry: CommandBatch.Entry) -> String? {
         let target = run.order.databases.target(of: database)
-        // The tool copies the definitions of search indexes. A dropped index's documents arrive as deletions.
-        if arguments[0].slice(0, min(arguments[0].count, 3)).equalsIgnoringCase("ft.") { return nil }
-        // Redis 8 sends these commands under their internal names.
-        if arguments[0].slice(0, min(arguments[0].count, 4)).equalsIgnoringCase("_ft.") { return nil }
+        // Redis 8 sends these commands under their internal names. A dropped index's documents arrive as deletions.
+        if arguments[0].slice(0, min(arguments[0].count, 3)).equalsIgnoringCase("ft.")
+            || arguments[0].slice(0, min(arguments[0].count, 4)).equalsIgnoringCase("_ft.")
+        {
+            if run.isOfMigration { run.searchNames.note(arguments.count > 1 ? [arguments[1].array] : []) }
+            return nil
+        }
         guard let found = CommandTable.shared.find(arguments[0]) else {
             return target == nil || Self.changesNoValue(arguments) ? nil : "a2 does not have this command"
         }

@@ -17,6 +17,7 @@ final class MigrationDriver {
     private let login: SourceLogin
     private let record: MigrationRecord
     private let keyspaces: MigrationKeyspaces
+    private let definitions: DefinitionCopier
     private var coordinator = MigrationCoordinator(faults: .injected)
     private var follower: (run: FollowRun, thread: Thread, wakeUp: WakeUp)?
     private var plan = PlanState()
@@ -39,6 +40,7 @@ final class MigrationDriver {
         order = dialler.order
         record = MigrationRecord(host, order)
         keyspaces = MigrationKeyspaces(host, databases: order.databases, record: record)
+        definitions = DefinitionCopier(host, databases: order.databases)
     }
 
     private var request: MigrationProgress.Request? { node.cluster.source.report.progress.request }
@@ -96,7 +98,11 @@ final class MigrationDriver {
             try source.close(isForced: switchTerms.isForced)
             coordinator.outcome.warnings = source.warnings
         case .awaitActiveReplica: return try source.lagBehindPeer()
-        case .stopFollowing: try finishStream()
+        case .stopFollowing:
+            // The stream has shown every change of a definition by now.
+            coordinator.outcome.warnings += try definitions.finish(
+                followingRun().searchNames, source.primaries[0].connection)
+            try finishStream()
         case .compareKeys:
             try FinalComparison(source: source, databases: order.databases, client: record.client)
                 .requireEqual(switchTerms.comparedKeys, deadlineMilliseconds: coordinator.deadlineMilliseconds)
@@ -151,13 +157,18 @@ final class MigrationDriver {
     }
 
     private func follow() throws {
-        let obstacle = try record.votes().obstacle
+        var obstacle = try record.votes().obstacle
         if follower?.run.isCancelled == true { stopFollower() }
-        if follower == nil, try keyspaces.makeRoom(mayDrop: obstacle == nil) {
-            let run = FollowRun(host, order, login)
-            let wakeUp = try WakeUp()
-            follower = (run, try Thread.start(name: "a2-source") { Follower.follow(run, wakeUp) }, wakeUp)
+        if follower == nil, obstacle == nil || !keyspaces.isInTheWay {
+            if let failure = try keyspaces.makeRoom() {
+                obstacle = failure
+            } else {
+                let run = FollowRun(host, order, login)
+                let wakeUp = try WakeUp()
+                follower = (run, try Thread.start(name: "a2-source") { Follower.follow(run, wakeUp) }, wakeUp)
+            }
         }
+        if let run = follower?.run { definitions.follow(run.searchNames, dialler) }
         record.publish(obstacle: obstacle ?? "")
     }
 

@@ -36,21 +36,55 @@ final class MigrationKeyspaces {
         }
     }
 
-    /// Drops the keyspaces, and notes them for the switch. Returns whether the follower may start. `mayDrop`: all
-    /// members forward, so no client uses them.
-    func makeRoom(mayDrop: Bool) throws -> Bool {
+    /// Ends the keyspaces, and notes them for the switch. Call once all members forward, so that no client uses them.
+    /// Returns the reason why the follower cannot start yet.
+    ///
+    /// Their keys are released, because after the way back the cluster has to keep a complete copy until the source has
+    /// sent its own. A keyspace of a failed switch has nothing that the source lacks, and is dropped.
+    func makeRoom() throws -> String? {
         let live = entries
-        guard live.isEmpty || mayDrop else { return false }
         let declared = host.node.cluster.keyspaces.contents.declared.filter(isMigrated)
+        var released: [KeyspaceCatalog.Entry] = []
         try record.edit { migration, visit in
             guard let state = migration else { return }
-            let found = live.compactMap(\.definition).filter { !state.wantedKeyspaces.contains(where: $0.isRepeated) }
-            migration?.formerKeyspaces = (state.formerKeyspaces + found + declared).outermost
+            let found = live.filter {
+                $0.definition.map { state.wantedKeyspaces.contains(where: $0.isRepeated) } == false
+            }
+            migration?.formerKeyspaces = (state.formerKeyspaces + found.compactMap(\.definition) + declared).outermost
             // A keyspace may have taken keys of the copy, which only a full transfer brings back.
             if !live.isEmpty { visit.storedSource.store(position: "") }
-            for entry in live { visit.setCatalogField(KeyspaceCatalog.Field.dropped.name(of: entry.id), to: []) }
+            released = found.filter(\.holdsKeys)
+            for entry in live where !released.contains(entry) {
+                visit.setCatalogField(KeyspaceCatalog.Field.dropped.name(of: entry.id), to: [])
+            }
         }
-        return true
+        return try release(released)
+    }
+
+    var isInTheWay: Bool { !entries.isEmpty }
+
+    /// Waits for the outcomes, so that a cancellation finds each keyspace either intact or gone.
+    private func release(_ keyspaces: [KeyspaceCatalog.Entry]) throws -> String? {
+        let answers = Replies()
+        for entry in keyspaces {
+            let name = entry.definition?.name ?? ""
+            host.keyspaces.submit(.release(entry.id, pauseMilliseconds: ConversionOrder.pauseMillisecondsMax)) {
+                reply in
+                let failure =
+                    "keyspace \(name) has not released its keys (\(reply.dropFirst())): "
+                    + "wait, or give them up with A2.KEYSPACE DROP"
+                answers.texts.withLock { $0.append(reply.hasPrefix("-") ? failure : "") }
+            }
+        }
+        while answers.texts.withLock({ $0.count }) < keyspaces.count {
+            _ = try record.state
+            record.publish(obstacle: "the strong keyspaces are releasing their keys")
+            MigrationHost.sleep(milliseconds: 10)
+        }
+        guard let failure = answers.texts.withLock({ $0.first { !$0.isEmpty } }) else { return nil }
+        record.publish(obstacle: failure)
+        MigrationHost.sleep(milliseconds: Self.retryMilliseconds)
+        return failure
     }
 
     /// During a move, the `Converter` of this node keeps them copying until the phase is `closed`.
@@ -78,7 +112,7 @@ final class MigrationKeyspaces {
     }
 
     private func missing(of wanted: [KeyspaceDefinition]) -> [KeyspaceDefinition] {
-        let open = entries.filter(\.holdsKeys).compactMap(\.definition)
+        let open = entries.filter { $0.holdsKeys && !$0.isConverting }.compactMap(\.definition)
         return wanted.filter { definition in !open.contains { $0.covers(definition) } }
     }
 
@@ -108,13 +142,14 @@ public enum ConversionTerms: Equatable {
 }
 
 extension MigrationHost {
-    public func migrationTerms(for definition: KeyspaceDefinition) -> ConversionTerms {
+    public func migrationTerms(for definition: KeyspaceDefinition, isAdoption: Bool) -> ConversionTerms {
         guard let order = node.cluster.source.report.order,
             let phase = node.cluster.source.phase(of: definition.database)
         else { return .none }
         // The freeze needs every member, so the coordinator's node can delay it until the source's last write is there.
         guard order.node == node.id else { return .partOfSwitch(mayFreeze: true) }
-        return phase == .forwarding || phase == .returning ? .refused : .partOfSwitch(mayFreeze: phase == .closed)
+        if phase == .forwarding { return isAdoption ? .refused : .none }
+        return phase == .returning ? .refused : .partOfSwitch(mayFreeze: phase == .closed)
     }
 
     public func noteCopied(_ id: KeyspaceID) {

@@ -133,8 +133,6 @@ private struct MigrationRun {
         }
         step(2, "forward")
         try target.configureAll(source.login(isEncrypted: server.connections[0].isEncrypted))
-        // The cluster refuses definitions while it forwards, and needs them from the moment of the switch.
-        if status["source"].isEmpty { try SourceIndexes(server).copy(to: target.connection, tool) }
         try target.run(source.command("START", options: check.strong.options))
         try awaitForwarding()
         step(3, "copy")
@@ -154,7 +152,6 @@ private struct MigrationRun {
         guard confirm() else {
             return tool.print("not switched: point all clients at the cluster, then run this command again with --yes")
         }
-        let indexes = try SourceIndexes(server)
         let options =
             (tool.has("writers-stopped") ? ["FORCE"] : [])
             + (pause.map { ["PAUSE", "\(Int($0 / .milliseconds(1)))"] } ?? []) + (changing.isEmpty ? [] : ["COMPARE"])
@@ -169,7 +166,6 @@ private struct MigrationRun {
             tool.print("no difference in the other \(changing.count) keys while the source was closed")
         }
         tool.print("switched: commands were held for \(end.number("pause-ms")) ms, and the cluster has the data now")
-        try indexes.copy(to: target.connection, tool)
     }
 
     func followAsReplica() throws {

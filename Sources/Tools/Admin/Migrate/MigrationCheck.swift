@@ -76,12 +76,11 @@ struct MigrationCheck {
         }
         if status.phase == nil, !source.databases.isWhole { try checkLibraries() }
         try checkUsers()
-        let indexes = try SourceIndexes(source)
+        // Reading keys has left the other connection in any database.
+        let indexes = try SourceIndexes(
+            NodeAccess.connect(source.connections[0].endpoint, tool: "migrate"), databases: source.databases)
         for obstacle in indexes.obstacles { report(obstacle: obstacle) }
-        if !indexes.definitions.isEmpty {
-            tool.print("note: aliases of search indexes are not copied: add them with FT.ALIASADD after the switch")
-        }
-        checkMemory(neededBytes: data.estimatedBytes, keyCount: data.keyCount)
+        checkMemory(neededBytes: data.estimatedBytes + indexes.bytes, keyCount: data.keyCount)
         try judge(try readWorkload(), calls: data.calls)
     }
 

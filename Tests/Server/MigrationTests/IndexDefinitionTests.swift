@@ -2,7 +2,7 @@
 import A2RESP
 import Testing
 
-@testable import A2Admin
+@testable import A2Migration
 
 @Suite struct IndexDefinitionTests {
     private func list(_ words: String) -> [ReplyValue] {

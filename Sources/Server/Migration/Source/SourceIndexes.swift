@@ -1,10 +1,8 @@
-/// The search indexes of a Redis server, which a move defines in the cluster. The nodes build them from the copied keys.
-import A2DataTools
+/// The search indexes of a Redis server, as FT.INFO describes them.
 import A2NodeState
 import A2RESP
 import A2RESPClient
 import A2Search
-import A2ToolSupport
 
 /// The arguments of FT.CREATE, as far as FT.INFO reveals them.
 struct IndexDefinition: Equatable {
@@ -66,12 +64,6 @@ struct IndexDefinition: Equatable {
         words += flags
     }
 
-    /// The arguments of the further fields; nil if the two differ in any other way.
-    func fields(addedTo former: IndexDefinition) -> [[UInt8]]? {
-        let added = Array(words.dropFirst(former.words.count))
-        return words.starts(with: former.words) && added.dropFirst().first == Array("AS".utf8) ? added : nil
-    }
-
     /// Why a2 would refuse it.
     var objection: String? {
         do { _ = try Schema(words: words) } catch { return error.text }
@@ -88,60 +80,42 @@ extension ReplyValue {
     }
 }
 
-struct SourceIndexes {
+public struct SourceIndexes {
     private(set) var definitions: [IndexDefinition] = []
+    /// The memory that they take at the source.
+    public private(set) var bytes = 0
+    /// The server has the search module, and the move includes its database.
+    private(set) var isSearchable = false
     private let targetDatabase: Int?
 
-    /// A server without search has none. All shards of a Redis Cluster have the same ones.
-    init(_ source: LiveRedis) throws {
-        targetDatabase = source.databases.target(of: 0)
+    /// All shards of a Redis Cluster have the same indexes. This selects database 0, because Valkey has some in each.
+    public init(_ connection: Connection, databases: DatabaseMap) throws(ClientError) {
+        targetDatabase = databases.target(of: 0)
         guard targetDatabase != nil else { return }
-        // Reading keys has left the other connection in any database, and Valkey has indexes in each.
-        let connection = try NodeAccess.connect(source.connections[0].endpoint, tool: "migrate")
         _ = try connection.call("SELECT", "0")
-        guard let names = try connection.call("FT._LIST").elements, !names.isEmpty else { return }
-        definitions = try names.compactMap(\.bytes).compactMap { try Self.definition(of: $0, at: connection) }
+        guard let names = try connection.call("FT._LIST").elements else { return }
+        isSearchable = true
+        for name in names.compactMap(\.bytes) {
+            guard let info = try Self.info(of: name, at: connection) else { continue }
+            definitions.append(IndexDefinition(name: name, info: info))
+            for field in ["inverted_sz_mb", "vector_index_sz_mb", "doc_table_size_mb", "sortable_values_size_mb"] {
+                let megabytes = info[field].flatMap { Double($0.word.text) } ?? 0
+                if 0..<1e9 ~= megabytes { bytes += Int(megabytes * 1_048_576) }
+            }
+        }
     }
 
-    private static func definition(of name: [UInt8], at connection: Connection) throws -> IndexDefinition? {
+    static func info(of name: [UInt8], at connection: Connection) throws(ClientError) -> ReplyValue? {
         let info = try connection.call([Array("FT.INFO".utf8), name], timeoutMilliseconds: 120_000)
-        return info.isError ? nil : IndexDefinition(name: name, info: info)
+        return info.isError ? nil : info
     }
 
-    var obstacles: [String] {
+    var copiable: [IndexDefinition] { targetDatabase == 0 ? definitions.filter { $0.objection == nil } : [] }
+
+    public var obstacles: [String] {
         definitions.compactMap { definition in
             let objection = targetDatabase == 0 ? definition.objection : "only database 0 has search indexes"
             return objection.map { "the search index \(definition.name.text) cannot be copied: \($0)" }
-        }
-    }
-
-    /// Creates those that the cluster lacks, and adds the fields that the source has added. It reports other differences.
-    func copy(to cluster: Connection, _ tool: Tool) throws {
-        guard targetDatabase == 0 else { return }
-        _ = try cluster.ask("SELECT", "0")
-        // A new `KeyFetcher` expects the database of the endpoint.
-        defer { _ = try? cluster.call("SELECT", "\(cluster.endpoint.database)") }
-        for definition in definitions where definition.objection == nil {
-            let name = definition.name.text
-            var command = [Array("FT.CREATE".utf8), definition.name] + definition.words
-            if let present = try Self.definition(of: definition.name, at: cluster) {
-                if present == definition { continue }
-                guard let added = definition.fields(addedTo: present) else {
-                    tool.warn("the cluster has another definition of the search index \(name): compare their FT.INFO")
-                    continue
-                }
-                command = [Array("FT.ALTER".utf8), definition.name, Array("SCHEMA".utf8), Array("ADD".utf8)] + added
-            }
-            let reply = try cluster.call(command)
-            if let error = reply.errorText {
-                throw ToolFailure.refused("the search index \(name) was not copied: \(error)")
-            }
-            tool.print("defined the search index \(name)")
-        }
-        // The source may have dropped it, or the operator may have prepared it here.
-        let names: [[UInt8]] = try cluster.call("FT._LIST").elements?.compactMap(\.bytes) ?? []
-        for name in names where !definitions.contains(where: { $0.name == name }) {
-            tool.warn("only the cluster has the search index \(name.text): use FT.DROPINDEX if it is obsolete")
         }
     }
 }
