@@ -24,7 +24,7 @@ public struct Shareholder: Sendable {
     public let hasLeftInOrder: Bool
 
     /// `rows` must not be empty. `incarnation` is set if the rows are the calling process' own.
-    init(_ rows: [MemberEntry], incarnation: UInt128?) {
+    public init(_ rows: [MemberEntry], incarnation: UInt128?) {
         let present = rows.last { !$0.status.isGone && $0.incarnation == (incarnation ?? $0.incarnation) }
         let own = rows.filter { Incarnation.isOfOneDirectory($0.incarnation, present?.incarnation ?? $0.incarnation) }
         let open = rows.filter { $0.shares.retiredMilliseconds == 0 }

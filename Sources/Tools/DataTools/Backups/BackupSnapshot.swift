@@ -65,7 +65,8 @@ struct BackupSnapshot: SnapshotSource {
             try release.keys.add(keyspace: state)
             releases.append(release)
         }
-        renewed = try RenewedSnapshot(past, keyspaces: keyspaces, nowMilliseconds: SystemClock.wallMilliseconds)
+        renewed = try RenewedSnapshot(
+            past, keyspaces: keyspaces, lostShares: past.lostShares, nowMilliseconds: SystemClock.wallMilliseconds)
     }
 
     /// Nil if the CRDT keys count, because an adoption has not ended, or if no copy reaches the time.
@@ -94,8 +95,8 @@ struct BackupSnapshot: SnapshotSource {
         var state =
             try past.holds(partition)
             ? renewed.state(partition, of: past.node(holding: partition)) : renewed.state(partition)
-        for release in unfinished { state = release.keys.added(to: state, of: partition) }
-        return strongKeys.added(to: state, of: partition)
+        for release in unfinished { state = try release.keys.added(to: state, of: partition) }
+        return try strongKeys.added(to: state, of: partition)
     }
 
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter {

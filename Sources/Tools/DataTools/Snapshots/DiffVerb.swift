@@ -212,7 +212,7 @@ struct SnapshotComparison {
         summarizeRecords(in: &found)
         summarizeLedgers(in: &found)
         summarizeDocuments(in: &found)
-        summarizeStreams(in: &found)
+        try summarizeStreams(in: &found, of: bytes, partition)
         return found
     }
 
@@ -252,7 +252,9 @@ struct SnapshotComparison {
     }
 
     /// Replaces the cells of each stream, which name the replicas that wrote them, by what a client can read.
-    private func summarizeStreams(in cells: inout [DatabaseKey: KeyedState]) {
+    private func summarizeStreams(in cells: inout [DatabaseKey: KeyedState], of state: ByteView, _ partition: Int)
+        throws(ToolFailure)
+    {
         var streams: [DatabaseKey: [(name: [UInt8], value: [UInt8])]] = [:]
         for key in cells.keys.filter({ $0.type == .stream && $0.part == .element }) {
             guard let value = cells.removeValue(forKey: key)?.state.visible(at: now) else { continue }
@@ -260,9 +262,20 @@ struct SnapshotComparison {
             place.element = []
             streams[place, default: []].append((key.element, value))
         }
+        if streams.isEmpty { return }
+        let loaded = try LoadedState(state, partition: partition, at: now)
+        defer { extendLifetime(loaded) }
         for (var place, parts) in streams {
             guard case .collection(_, let sorted) = VisibleValue(.stream, cells: parts) else { continue }
-            for element in ComparedValue.elements(ofStream: sorted) {
+            var elements = ComparedValue.elements(ofStream: sorted)
+            // That form has one position for each group, and would hide what a group has skipped.
+            let gapCount = place.key.withView { name -> Int in
+                guard case .found(let cells) = loaded.visit.key(name, database: place.database).peekCollection(.stream)
+                else { return 0 }
+                return StreamHandle(cells).gapEntryCount
+            }
+            if gapCount > 0 { elements.append(["undelivered older entries", "\(gapCount)"].map { Array($0.utf8) }) }
+            for element in elements {
                 place.element = element[0]
                 let words = element.map { Array("\($0.count):".utf8) + $0 }
                 cells[place] = KeyedState(summary: Array(words.joined(separator: " ".utf8)), deadline: nil)

@@ -59,6 +59,7 @@ final class DirectorySnapshot: SnapshotSource {
                 )
             }
             try strongKeys.add(keyspace: state)
+            if keyspace.mayHideKeys { strongKeys.hiding.append(keyspace) }
         }
     }
 
@@ -93,7 +94,7 @@ final class DirectorySnapshot: SnapshotSource {
     func holding() -> Holding { origin.holding }
 
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
-        strongKeys.added(to: node.state(partition), of: partition)
+        try strongKeys.added(to: node.state(partition), of: partition)
     }
 
     /// The full state of a key, or nil.

@@ -37,9 +37,9 @@ struct KeyspaceFolderSnapshot: SnapshotSource {
 
     func holding() -> Holding { .everything }
 
-    func state(_ partition: Int) -> [UInt8] {
+    func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
         let empty = StateExport.ofOneMoment(
             .empty, Stamp(tick: 0, replica: Replica(node: 1)), partition: partition)
-        return keys.added(to: empty, of: partition)
+        return try keys.added(to: empty, of: partition)
     }
 }

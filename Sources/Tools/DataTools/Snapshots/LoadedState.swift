@@ -23,7 +23,10 @@ class PartitionReader {
     deinit { context.deinitialize(count: 1).deallocate() }
 
     /// By default also the keys of the system records. A ledger is exported as its quota's remaining amount.
-    final func forEachKey(of selection: KeySelection? = nil, _ body: (VisibleKey) throws(ToolFailure) -> Void)
+    final func forEachKey(
+        of selection: KeySelection? = nil, lostShares: LostShares = LostShares(),
+        _ body: (VisibleKey) throws(ToolFailure) -> Void
+    )
         throws(ToolFailure)
     {
         let feed = KeyFeed(
@@ -33,7 +36,7 @@ class PartitionReader {
         var failure: ToolFailure?
         while !feed.isWalked {
             feed.walk({ $1(visit) }) { fed in
-                guard let key = VisibleKey(fed.handle) else { return }
+                guard let key = VisibleKey(fed.handle, lostShares) else { return }
                 do throws(ToolFailure) { try body(key) } catch { failure = error }
             }
             if let failure { throw failure }
@@ -123,14 +126,14 @@ extension [UInt8] {
 
 extension VisibleKey {
     /// Nil for a key that does not exist.
-    fileprivate init?(_ handle: KeyHandle) {
+    fileprivate init?(_ handle: KeyHandle, _ lostShares: LostShares) {
         var value: VisibleValue?
         var fieldDeadlines: [[UInt8]: Int64] = [:]
         if let collection = handle.peekCollection() {
             if collection.hasFieldDeadlines {
                 collection.forEach { fieldDeadlines[$0.name.array] = $0.deadlineMilliseconds }
             }
-            value = collection.type == .quota ? handle.quotaImage : handle.exportedValue
+            value = collection.type == .quota ? handle.quotaImage(without: lostShares) : handle.exportedValue
         } else {
             value = handle.bytes(of: handle.peek()).map { .string($0.array) }
         }
@@ -152,8 +155,8 @@ extension VisibleKey {
 }
 
 extension KeyHandle {
-    fileprivate var quotaImage: VisibleValue? {
-        quotaRule.map { .collection(.quota, QuotaImage($0, left: quotaLedger.left(of: $0, at: nowMilliseconds)).parts) }
+    fileprivate func quotaImage(without lost: LostShares) -> VisibleValue? {
+        quotaRule.map { .collection(.quota, QuotaImage($0, left: lost.left(of: $0, self, at: nowMilliseconds)).parts) }
     }
 }
 

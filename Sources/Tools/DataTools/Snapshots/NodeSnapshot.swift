@@ -21,6 +21,8 @@ final class NodeSnapshot: SnapshotSource {
     let isSpread: Bool
     private var exportedStrong: (keyspaces: [OpenKeyspace], keys: StrongKeys)?
 
+    private static let quorumWaitMillisecondsMax: Int64 = 60_000
+
     var name: String { "\(connection.endpoint)" }
     var description: SnapshotDescription { SnapshotDescription(header: header, footer: nil) }
 
@@ -77,12 +79,17 @@ final class NodeSnapshot: SnapshotSource {
 
     func holding() -> Holding { origin.holding }
 
-    /// Waits for the end of a conversion, during which the keys exist twice.
+    /// Waits for the end of a conversion, during which the keys exist twice. One that makes no progress ends by itself,
+    /// unless its keyspace has no quorum.
     func keyspaces() throws(ToolFailure) -> [OpenKeyspace] {
-        let end = SystemClock.monotonicMilliseconds + 60_000
+        var end = SystemClock.monotonicMilliseconds + Self.quorumWaitMillisecondsMax
         while true {
             let catalog = try crdtState(OpenKeyspace.catalogPartition)
             do throws(ToolFailure) { return try OpenKeyspace.all(in: catalog, refusesConversion: true) } catch {
+                let listed = (try? connection.call("A2.KEYSPACE", "LIST"))?.elements ?? []
+                if !listed.isEmpty, listed.allSatisfy({ $0["owner"]?.integer != nil }) {
+                    end = SystemClock.monotonicMilliseconds + Self.quorumWaitMillisecondsMax
+                }
                 guard SystemClock.monotonicMilliseconds < end else { throw error }
                 progress.show("waiting for the conversion of a keyspace")
                 MachineFacts.pause(milliseconds: 200)
@@ -94,6 +101,7 @@ final class NodeSnapshot: SnapshotSource {
     private func strong() throws(ToolFailure) -> (keyspaces: [OpenKeyspace], keys: StrongKeys) {
         if let exportedStrong { return exportedStrong }
         var strong = (keyspaces: try keyspaces(), keys: StrongKeys())
+        strong.keys.hiding = strong.keyspaces.filter(\.mayHideKeys)
         for keyspace in strong.keyspaces {
             try strong.keys.add(
                 keyspace: try KeyspaceDownload(definition: keyspace.definition, connection: connection).state())

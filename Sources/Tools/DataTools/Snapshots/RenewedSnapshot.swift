@@ -22,6 +22,7 @@ struct RenewedSnapshot: SnapshotSource {
     private let replica: Replica
     private let now: Int64
     private let keyspaces: [OpenKeyspace]
+    private let lostShares: LostShares
     /// The caller adds the keys of these too, but they are not in the catalog.
     var releasedKeyspaces: [OpenKeyspace] = []
 
@@ -29,10 +30,14 @@ struct RenewedSnapshot: SnapshotSource {
     var description: SnapshotDescription { SnapshotDescription(header: header, footer: nil) }
 
     /// `keyspaces` are those whose keys the caller adds. The catalog loses all others. `node` defaults to the source's.
-    init(_ source: any SnapshotSource, keyspaces: [OpenKeyspace], node: Int? = nil, nowMilliseconds now: Int64)
+    init(
+        _ source: any SnapshotSource, keyspaces: [OpenKeyspace], lostShares: LostShares = LostShares(),
+        node: Int? = nil, nowMilliseconds now: Int64
+    )
         throws(ToolFailure)
     {
         self.keyspaces = keyspaces
+        self.lostShares = lostShares
         let description = try source.description
         guard let former = description.replica else {
             throw .corrupt("\(source.name) does not identify its source node")
@@ -135,7 +140,7 @@ struct RenewedSnapshot: SnapshotSource {
         guard let rule = key.quotaRule else { return [] }
         let node = UInt8(truncatingIfNeeded: header.owner.node)
         let former = key.quotaLedger
-        let left = former.left(of: rule, at: now)
+        let left = lostShares.left(of: rule, key, at: now)
         var cells: [(LedgerCell, [UInt8])] = []
         if rule.kind == .budget {
             cells = [(.opening, Array("\(rule.limit - left)".utf8)), (.deal([QuotaOwner(node)]), [])]

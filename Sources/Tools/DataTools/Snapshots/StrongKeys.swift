@@ -26,17 +26,19 @@ struct OpenKeyspace: Equatable {
     /// The open keyspaces in a state of `catalogPartition`.
     static func all(in state: [UInt8], refusesConversion: Bool = false) throws(ToolFailure) -> [OpenKeyspace] {
         let catalog = try KeyspaceCatalog(in: state)
-        for entry in catalog.entries where refusesConversion && entry.isLive && entry.order != nil {
-            // The keys exist twice, and only the keyspace's log knows which copy counts.
-            guard entry.isConverting || !entry.outcomes.values.allSatisfy(\.isCleanedUp) else { continue }
+        // The keys exist twice, and only the keyspace's log knows which copy counts.
+        if refusesConversion, let entry = catalog.entries.first(where: { $0.isLive && $0.isConverting }) {
             throw .refused(
-                "keyspace \(entry.definition?.name ?? "") is being converted at that moment: use a later or an earlier one"
+                "keyspace \(entry.definition?.name ?? "") is being converted, which ends once all members run and it has a quorum"
             )
         }
         return catalog.entries.filter(\.holdsKeys).compactMap { entry in
             entry.definition.map { OpenKeyspace(id: entry.id, definition: $0, release: entry.release) }
         }
     }
+
+    /// A conversion may have left CRDT keys under its prefix, which no client sees.
+    var mayHideKeys: Bool { release != nil || definition.adoption != nil }
 
     func contains(_ place: CellPlace) -> Bool {
         place.database == definition.database && definition.contains(place.key)
@@ -65,6 +67,8 @@ private final class Cells {
 struct StrongKeys {
     private var cells: [Int: Cells] = [:]
     private var versions = VersionVector()
+    /// The CRDT keys under their prefixes are left out.
+    var hiding: [OpenKeyspace] = []
 
     /// Takes the state of a keyspace's own partition.
     mutating func add(keyspace state: [UInt8]) throws(ToolFailure) {
@@ -107,14 +111,15 @@ struct StrongKeys {
 
     /// A state with only the strong keys of a hash partition. Nil if it has none.
     func state(of partition: Int) -> [UInt8]? {
-        cells[partition] == nil ? nil : added(to: StateExport.ofOneMoment(.empty, .zero, partition: 0), of: partition)
+        cells[partition] == nil
+            ? nil : appended(to: StateExport.ofOneMoment(.empty, .zero, partition: 0), of: partition)
     }
 
     /// The state of a string, as `KeyStates` gives it for a CRDT key.
     func keyState(database: Int, key: [UInt8]) -> KeyState? {
         let empty = StateExport.ofOneMoment(.empty, .zero, partition: 0)
         var found: KeyState?
-        added(to: empty, of: key.withView { Slots.partition(of: $0) }).withView { state in
+        appended(to: empty, of: key.withView { Slots.partition(of: $0) }).withView { state in
             _ = try? CollectionHorizons.forEachEntry(in: state, partition: 0) { entry in
                 guard let place = entry.place, place.database == database, !place.isInCollection, place.key.array == key
                 else { return }
@@ -125,7 +130,15 @@ struct StrongKeys {
         return found
     }
 
-    func added(to state: [UInt8], of partition: Int) -> [UInt8] {
+    func added(to state: [UInt8], of partition: Int) throws(ToolFailure) -> [UInt8] {
+        if hiding.isEmpty { return appended(to: state, of: partition) }
+        let visible = try state.withView { (state) throws(ToolFailure) in
+            try hiding.separate(state, partition) { _, _, _ in }.array
+        }
+        return appended(to: visible, of: partition)
+    }
+
+    private func appended(to state: [UInt8], of partition: Int) -> [UInt8] {
         guard let slice = cells[partition] else { return state }
         var whole = ByteBuffer(capacity: state.count + slice.bytes.count + 64)
         // Without the tag that ends the state.
@@ -155,10 +168,11 @@ final class SeparatedSnapshot: SnapshotSource {
         get throws(ToolFailure) { SnapshotDescription(header: try source.description.header, footer: nil) }
     }
 
-    /// Nil if the snapshot has no keyspace.
-    init?(_ source: any SnapshotSource) throws(ToolFailure) {
+    /// Nil if the snapshot has no keyspace. `converted` are those that have their keys, whatever the catalog says.
+    init?(_ source: any SnapshotSource, converted: [OpenKeyspace] = []) throws(ToolFailure) {
         self.source = source
-        keyspaces = try OpenKeyspace.all(in: try source.state(OpenKeyspace.catalogPartition))
+        let open = try OpenKeyspace.all(in: try source.state(OpenKeyspace.catalogPartition))
+        keyspaces = open + converted.filter { other in !open.contains { $0.id == other.id } }
         if keyspaces.isEmpty { return nil }
     }
 
@@ -167,7 +181,7 @@ final class SeparatedSnapshot: SnapshotSource {
         var strongDigest = digest
         cells = keyspaces.map { _ in Cells() }
         var footer = try source.forEachSection { (partition, _, state) throws(ToolFailure) in
-            let rest = try separate(state, partition) { index, entry, context in
+            let rest = try keyspaces.separate(state, partition) { index, entry, context in
                 entry.encode(to: &cells[index].bytes)
                 strongDigest.add(entry)
                 latestStamp = max(latestStamp, context.versions.stamps.max() ?? .zero)
@@ -185,12 +199,27 @@ final class SeparatedSnapshot: SnapshotSource {
 
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
         try source.state(partition).withView { (state) throws(ToolFailure) in
-            try separate(state, partition) { _, _, _ in }.array
+            try keyspaces.separate(state, partition) { _, _, _ in }.array
         }
     }
 
+    /// Call after `forEachSection`.
+    func writeKeyspaces(into directory: String) throws {
+        let createdMilliseconds = try description.header.createdUnixMilliseconds
+        for (keyspace, cells) in zip(keyspaces, cells) {
+            let state = StateExport.ofOneMoment(cells.bytes.view, latestStamp, partition: 0)
+            let chunk = state.withView { KeyspaceState.snapshot(ofState: $0, timeMilliseconds: createdMilliseconds) }
+            try StrongFolder.writeRestored(
+                keyspace.id, label: keyspace.definition.encoded,
+                chunks: [chunk], in: directory,
+                on: SystemDisk())
+        }
+    }
+}
+
+extension [OpenKeyspace] {
     /// Returns the state without the cells that it passes to `take`, with the index of their keyspace.
-    private func separate(
+    fileprivate func separate(
         _ state: ByteView, _ partition: Int, _ take: (Int, StateEntry, StateContext) -> Void
     ) throws(ToolFailure) -> ByteBuffer {
         var rest = ByteBuffer(capacity: state.count)
@@ -203,7 +232,7 @@ final class SeparatedSnapshot: SnapshotSource {
                 switch item {
                 case .slice(let next): context = next
                 case .entry(let entry):
-                    if let place = entry.place, let index = keyspaces.firstIndex(where: { $0.contains(place) }) {
+                    if let place = entry.place, let index = firstIndex(where: { $0.contains(place) }) {
                         take(index, entry, context)
                         continue
                     }
@@ -223,19 +252,6 @@ final class SeparatedSnapshot: SnapshotSource {
         } catch { throw .state(error, partition: partition) }
         StateExport.endState(into: &rest)
         return rest
-    }
-
-    /// Call after `forEachSection`.
-    func writeKeyspaces(into directory: String) throws {
-        let createdMilliseconds = try description.header.createdUnixMilliseconds
-        for (keyspace, cells) in zip(keyspaces, cells) {
-            let state = StateExport.ofOneMoment(cells.bytes.view, latestStamp, partition: 0)
-            let chunk = state.withView { KeyspaceState.snapshot(ofState: $0, timeMilliseconds: createdMilliseconds) }
-            try StrongFolder.writeRestored(
-                keyspace.id, label: keyspace.definition.encoded,
-                chunks: [chunk], in: directory,
-                on: SystemDisk())
-        }
     }
 }
 

@@ -219,22 +219,38 @@ extension KeySelection {
 /// The strong keys at a moment, and the writes to them since.
 struct PastStrongKeys {
     private(set) var keys = StrongKeys()
-    private(set) var hasConversions = false
     /// The keyspaces whose history reaches back to the moment.
     private var keyspaces: [(definition: KeyspaceDefinition, later: LaterWrites)] = []
 
-    init(_ histories: [KeyspaceHistory], _ moment: UndoMoment, _ selection: KeySelection) throws {
+    /// `catalog` returns that of the moment. It decides which side of a conversion counts, as in `BackupSnapshot`.
+    init(
+        _ histories: [KeyspaceHistory], _ moment: UndoMoment, _ selection: KeySelection,
+        catalog: () throws -> KeyspaceCatalog
+    ) throws {
         var replayed: Set<KeyspaceID> = []
+        var known: KeyspaceCatalog?
+        let time = moment.end.unixMilliseconds
         for history in histories where selection.overlaps(history.definition) && !replayed.contains(history.id) {
             var later = LaterWrites()
-            let state = try history.starting(before: moment.end.unixMilliseconds).state(at: moment) {
+            var state = try history.starting(before: time).state(at: moment) {
                 later.note($0.header.stamp, $0.records, of: selection)
             }
-            guard let state else { continue }
+            guard state != nil else { continue }
+            if let period = history.periodWithKeys {
+                known = try known ?? catalog()
+                let entry = known?[history.id]
+                if period.contains(time) || entry?.holdsKeys == true {
+                    if case let nearest = min(max(time, period.lowerBound &+ 1), period.upperBound), nearest != time {
+                        state = period.isEmpty ? nil : try history.state(inBackupAt: nearest)
+                    }
+                    guard state != nil else { continue }
+                    keys.hiding.append(OpenKeyspace(id: history.id, definition: history.definition))
+                } else {
+                    state = nil
+                }
+            }
             replayed.insert(history.id)
-            let period = history.periodWithKeys
-            hasConversions = hasConversions || period != nil
-            if period?.contains(moment.end.unixMilliseconds) != false { try keys.add(keyspace: state) }
+            if let state { try keys.add(keyspace: state) }
             keyspaces.append((history.definition, later))
         }
     }

@@ -6,6 +6,7 @@ import A2CRDT
 import A2Execution
 import A2Keyspace
 import A2Migration
+import A2NodeState
 import A2OS
 import A2Options
 import A2PeerWire
@@ -46,6 +47,7 @@ final class PastSnapshot: SnapshotSource {
     let moment: UndoMoment
     let keys: KeySelection
     let strong: PastStrongKeys
+    let lostShares: LostShares
     /// The doubted replicas of the partitions read so far: see `MomentReplayer.doubted`.
     private(set) var doubted: Set<Replica> = []
     /// Likewise: those of which no node had a copy at the moment.
@@ -80,12 +82,18 @@ final class PastSnapshot: SnapshotSource {
                 "the log begins later than \(TimeText.utc(moment.end.unixMilliseconds)): \(history.archives[0].reachText). Another node may reach further"
             )
         }
-        strong = try PastStrongKeys(keyspaces, moment, keys)
+        lostShares = LostShares(in: history.archives.map(\.identity), before: moment.end.unixMilliseconds)
+        strong = try PastStrongKeys(keyspaces, moment, keys) {
+            let catalog = try PastSnapshot(
+                history, keyspaces: [], moment: moment, keys: KeySelection(pattern: KeyspaceCatalog.key.array),
+                tool: tool)
+            return try KeyspaceCatalog(in: catalog.state(OpenKeyspace.catalogPartition))
+        }
     }
 
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
         let state = try holds(partition) ? try node(holding: partition).state(partition) : StateExport.empty(partition)
-        return strong.keys.added(to: state, of: partition)
+        return try strong.keys.added(to: state, of: partition)
     }
 
     func holds(_ partition: Int) throws(ToolFailure) -> Bool { try !copies(of: partition).isEmpty }
@@ -129,7 +137,11 @@ final class PastSnapshot: SnapshotSource {
         if try holds(index) {
             let node = try node(holding: index)
             defer { extendLifetime(node) }
-            try PartitionReader(node.partitions[index], at: time).forEachKey(of: keys, body)
+            let reader = PartitionReader(node.partitions[index], at: time)
+            try reader.forEachKey(of: keys, lostShares: lostShares) { (key) throws(ToolFailure) in
+                let place = CellPlace(database: key.database, key: key.name)
+                if !strong.keys.hiding.contains(where: { $0.contains(place) }) { try body(key) }
+            }
         }
         // Strong keys do not depend on the partitions that a node holds.
         try strong.keys.state(of: index)?.loaded(partition: index, at: time).forEachKey(of: keys, body)

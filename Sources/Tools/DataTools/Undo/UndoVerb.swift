@@ -83,9 +83,6 @@ public enum UndoVerb {
             }
         }
         let past = try PastSnapshot(history, keyspaces: keyspaces, moment: moment, keys: keys, tool: tool)
-        if past.strong.hasConversions {
-            _ = try OpenKeyspace.all(in: past.state(OpenKeyspace.catalogPartition), refusesConversion: true)
-        }
         for keyspace in try target?.present.keyspaces()
             ?? OpenKeyspace.all(in: past.state(OpenKeyspace.catalogPartition))
         where keys.overlaps(keyspace.definition) && !past.strong.covers(keyspace.definition) {
@@ -177,10 +174,11 @@ public enum UndoVerb {
 
     /// Uses new stamps, or the old cluster would replicate the mistake again.
     private static func makeDirectory(_ path: String, of past: PastSnapshot, _ tool: Tool) throws -> Int32 {
-        let strong = try SeparatedSnapshot(past)
+        let strong = try SeparatedSnapshot(past, converted: past.strong.keys.hiding)
         let rest: any SnapshotSource = strong ?? past
         let renewed = try RenewedSnapshot(
-            rest, keyspaces: strong?.keyspaces ?? [], nowMilliseconds: SystemClock.wallMilliseconds)
+            rest, keyspaces: strong?.keyspaces ?? [], lostShares: past.lostShares,
+            nowMilliseconds: SystemClock.wallMilliseconds)
         let survey = try SnapshotSurvey(renewed, tool)
         if let doubt = doubt(about: past, tool) { throw refusal(doubt) }
         try tool.accept(past.absent.complement, of: past.name)
