@@ -209,12 +209,88 @@ extension SimulatedCluster {
         }
     }
 
-    @Test("SCAN and DBSIZE miss no key across a conversion", arguments: ["*", "jobs:*"]) func scanAcrossConversions(
-        pattern: String
-    ) {
-        simulate(Layout()) { cluster in
+    @Test("An undo to any moment of a conversion restores the keys that clients saw", arguments: [false, true])
+    func undoDuringConversion(isRelease: Bool) {
+        simulate(Layout(options: Self.options, delayMicroseconds: 5000)) { cluster in
+            let names = (0..<20).map { "jobs:\($0)" }
+            _ = cluster.ask(cluster[1], names.map { ["SET", $0, "old"] })
+            if isRelease { cluster.ask(cluster[1], "A2.KEYSPACE ADOPT jobs PREFIX jobs: FORCE") }
+            let conversion = isRelease ? "RELEASE jobs" : "ADOPT jobs PREFIX jobs: FORCE"
+            var isDone = false
+            let join = cluster.concurrently {
+                cluster.expect("A2.KEYSPACE " + conversion, at: 1, gives: "OK")
+                isDone = true
+            }
+            var times: [Int64] = []
+            while !isDone, times.count < names.count {
+                cluster.ask(cluster[1], "DEL " + names[times.count])
+                cluster.pass(milliseconds: 10)
+                times.append(cluster.unixMilliseconds)
+                cluster.pass(milliseconds: 10)
+            }
+            join()
+            for (index, time) in times.enumerated() {
+                _ = cluster.ask(cluster[1], [["DEL"] + names])
+                let (isSuccess, output) = cluster.undo("\(time) --key jobs:* --overwrite")
+                let found = Set(cluster.ask(cluster[1], "KEYS jobs:*").leaves)
+                cluster.expect(
+                    found == Set(names.dropFirst(index + 1)), "step \(index) restores \(found.count) keys: \(output)")
+                cluster.expect(isSuccess || found.isEmpty, output)
+            }
+        }
+    }
+
+    @Test("An undo to just after the loss of a share does not bring it back") func lostShare() {
+        simulate(Layout(options: Self.options)) { cluster in
+            let names = (0..<40).map { "{one}stock:\($0)" }
+            _ = cluster.ask(cluster[1], names.map { ["QUOTASET", $0, "90", "0"] })
+            cluster.awaitReplication()
+            cluster.stop(cluster[3])
+            cluster.replaceDisk(of: cluster[3])
+            cluster.start(cluster[3])
+            let client = cluster.client(1)
+            while client.call("GET " + names[0]).text != "60" { cluster.pass(milliseconds: 2) }
+            let time = cluster.unixMilliseconds + 1
+            cluster.awaitReady(cluster.members)
+            cluster.pass(milliseconds: 5000)
+            _ = cluster.ask(cluster[1], names.map { ["DECRBY", $0, "1"] })
+            let (isSuccess, output) = cluster.undo("\(time) --key * --overwrite")
+            let balances = Set(cluster.ask(cluster[1], names.map { ["GET", $0] }).map(\.text))
+            cluster.expect(isSuccess && balances == ["60"], "the budgets have \(balances): \(output)")
+        }
+    }
+
+    @Test("A listing that a conversion overtakes misses no key") func overtakenListing() {
+        simulate(Layout(copies: 1)) { cluster in
+            _ = cluster.ask(cluster[1], (0..<30).map { ["SET", "jobs:\($0)", "v"] })
+            for conversion in ["ADOPT jobs PREFIX jobs: FORCE", "RELEASE jobs"] {
+                let lines = ["KEYS *", "DBSIZE", "ECHO end"].map(\.words)
+                let clients = (0..<4).map { _ in cluster.client(3) }
+                for client in clients { _ = client.run(lines) }
+                let path = cluster.network.path(from: 3, to: 2)
+                let delay = exchange(&path.delayMicroseconds, with: 2_500_000)
+                let joins = clients.enumerated().map { index, client in
+                    cluster.concurrently {
+                        let replies = client.run(Array(lines.dropFirst(index % 2)))
+                        let counts = replies.dropLast().map { $0.elements?.count ?? Int($0.integer ?? -1) }
+                        cluster.expect(Set(counts) == [30] && replies.last?.text == "end", "\(counts) keys are found")
+                    }
+                }
+                cluster.pass(milliseconds: 5)
+                path.delayMicroseconds = delay
+                cluster.expect("A2.KEYSPACE " + conversion, at: 1, gives: "OK")
+                for join in joins { join() }
+            }
+        }
+    }
+
+    @Test(
+        "SCAN and DBSIZE miss no key across a conversion", arguments: ["*", "jobs:*"], [Layout(), Layout(copies: 2)])
+    func scanAcrossConversions(pattern: String, layout: Layout) {
+        simulate(layout) { cluster in
             let names = (0..<60).map { "jobs:\($0)" }
-            _ = cluster.ask(cluster[1], names.map { ["SET", $0, "v"] } + [["WAIT", "2", "0"]])
+            _ = cluster.ask(cluster[1], names.map { ["SET", $0, "v"] })
+            cluster.awaitReplication()
             for conversion in ["ADOPT jobs PREFIX jobs: FORCE", "RELEASE jobs"] {
                 var found: Set<String> = []
                 var cursor = "0"

@@ -6,8 +6,7 @@ import A2TestSupport
 import Testing
 
 @Suite(.longRunning, .needsDebugBuild) struct PairTests {
-    /// Of the tags a, b and c, at least one has its home on another node. Keys with s: are strong. DBSIZE is
-    /// missing, because its count of strong keys can be late; see a2-limits(7).
+    /// Of the tags a, b and c, at least one has its home on another node. Keys with s: are strong.
     private static let steps: [[[String]]] = {
         let ofEachKind = ["{a}", "{b}", "{c}", "s:"].flatMap { tag in
             [
@@ -20,6 +19,7 @@ import Testing
             "MGET {a}n s:n {b}n",
             "DEL s:n {a}n {c}n",
             "FT.SEARCH all lamp LIMIT 0 0", "FT.AGGREGATE all * GROUPBY 0 REDUCE COUNT 0", "KEYS {b}h", "KEYS s:n",
+            "DBSIZE",
             "FLUSHDB", "PING", "WATCH {b}n; MULTI; INCR {b}n; EXEC", "WATCH s:n; MULTI; INCR s:n; EXEC",
             "RPUSH {c}q x; BLPOP {c}q 1", "RPUSH s:q x; BLPOP s:q 1", "JSON.SET {b}d $ 1; JSON.NUMINCRBY {b}d $ 1",
             "SELECT 1; GET {a}n; SELECT 0",

@@ -68,6 +68,7 @@ public final class HostedSession {
         ending = nil
         session.pointee.spread.scope = request.extent.scope
         session.pointee.spread.strongAtOrigin = request.context.strongConverted
+        session.pointee.spread.originCountsStrongKeys = request.context.countsStrongKeys
         session.pointee.spread.isRoutedAgain = request.isRoutedAgain
         session.pointee.spread.seesWholeKeyspace = !request.isRelayed
         guard restorer.restore(request.context, to: session, reply: reply) else {

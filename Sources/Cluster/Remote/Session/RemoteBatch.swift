@@ -57,6 +57,8 @@ public final class RemoteBatch {
     private var indexCommand: Transaction?
     /// The last command of a completed batch, if the loop still has to make its reply.
     public private(set) var remainingWalk: (walk: Walk, command: Transaction)?
+    /// The last command, if it lists keys, and the length of its reply at the end of the output.
+    public private(set) var listing: (command: Command.Reference, words: [[UInt8]], replyBytes: Int)?
     /// The session needed no slow path when the batch began.
     let isOfPlainSession: Bool
     /// The session's database after the batch.
@@ -149,11 +151,7 @@ public final class RemoteBatch {
             item.merge = appendIndexCall(command, arguments, session: session, executor: executor)
         case .everyHome(let merge):
             appendWhole(.partitions(.all))
-            item.merge = ReplyMerge(merge, order: [])
-            // With the replies of the keyspaces, a flush that fails at every home still counts as begun.
-            if merge != .sum {
-                for reply in session.pointee.strong.gathered ?? [] { appendAnswered(reply) }
-            }
+            item.merge = appendGathered(session.pointee.strong.gathered, to: merge)
         case .scan(let partition):
             appendWhole(.scan(partition: partition))
             guard case .scan = command.pointee.spread, let count = ScanCursor.progress(ofScan: arguments)?.count
@@ -176,7 +174,18 @@ public final class RemoteBatch {
         // CLIENT CACHING applies to one command or transaction.
         session.pointee.tracking?.hasException = false
         item.isAnswered = session.pointee.replyMode == .on
+        if isComplete, item.isAnswered, command.pointee.listsKeys { listing = (command, arguments.words, 0) }
         note(item, reply)
+    }
+
+    /// With the replies of the keyspaces, a flush that fails at every home still counts as begun.
+    private func appendGathered(_ replies: [[UInt8]]?, to merge: SpreadRule.Merge) -> ReplyMerge {
+        if merge == .sum, let replies {
+            context.countsStrongKeys = true
+            return .keyCount(strong: replies.reduce(0) { $0 + ($1.withView(ReplyMerge.integer(in:)) ?? 0) })
+        }
+        for reply in replies ?? [] { appendAnswered(reply) }
+        return ReplyMerge(merge, order: [])
     }
 
     private func appendIndexCall(
@@ -569,6 +578,8 @@ public final class RemoteBatch {
                 localReplies = localReplies[item.localEnd...]
             }
             guard item.isAnswered else { continue }
+            let start = output.count
+            defer { if index == items.count - 1 { listing?.replyBytes = output.count - start } }
             if case .single = item.merge {
                 output += reply(to: pieces[item.firstPiece]).raw
                 continue

@@ -8,6 +8,9 @@ public enum ReplyMerge: Equatable {
     /// For each key, the reply whose next element is its value.
     case values(order: [Int])
     case sum, allSucceed, anySucceeds, concatenation, anyKey
+    /// DBSIZE. The home of the first partition wraps its count in an array to say that it has left the strong keys out.
+    /// One of release 0.11 adds their last summaries instead.
+    case keyCount(strong: Int)
     /// The pages of a SCAN, in order.
     case scan
     /// The integer of WAIT, or each integer of WAITAOF.
@@ -128,9 +131,16 @@ public enum ReplyMerge: Equatable {
             header("*", replies.count)
             for reply in replies { output.append(reply) }
         case .findings(let call): output.append(call.merge(replies, randomWord: random.next()))
-        case .sum:
+        case .sum, .keyCount:
+            var total = 0
+            if case .keyCount(let strong) = self,
+                let first = replies.firstIndex(where: { $0.raw.first == UInt8(ascii: "*") })
+            {
+                _ = readers[first].number(after: "*")
+                total = strong
+            }
             guard let counts = numbers(after: ":") else { return false }
-            header(":", counts.reduce(0, +))
+            header(":", counts.reduce(total, +))
         case .concatenation:
             guard let counts = numbers(after: "*") else { return false }
             header("*", counts.reduce(0, +))

@@ -26,6 +26,8 @@ public struct SessionContext {
     public var codeVersions = VersionVector()
     /// See `SpreadSession.strongAtOrigin`.
     var strongConverted: [KeyspaceID] = []
+    /// See `SpreadSession.originCountsStrongKeys`.
+    var countsStrongKeys = false
 
     public init() {}
 
@@ -36,6 +38,7 @@ public struct SessionContext {
         let flags = reader.byte()
         isNoTouch = flags & 1 != 0
         reportsCalls = flags & 2 != 0
+        countsStrongKeys = flags & 8 != 0
         quietClient = reader.varint()
         address = reader.lengthPrefixed().array
         user = reader.lengthPrefixed().array
@@ -52,7 +55,8 @@ public struct SessionContext {
         bytes.append(UInt8(database))
         bytes.append(protocolVersion)
         bytes.append(consistency.rawValue)
-        bytes.append(UInt8(isNoTouch ? 1 : 0) | (reportsCalls ? 2 : 0) | (strongConverted.isEmpty ? 0 : 4))
+        let strongFlags: UInt8 = (strongConverted.isEmpty ? 0 : 4) | (countsStrongKeys ? 8 : 0)
+        bytes.append(UInt8(isNoTouch ? 1 : 0) | (reportsCalls ? 2 : 0) | strongFlags)
         bytes.append(varint: quietClient)
         bytes.appendCounted(address)
         bytes.appendCounted(user)

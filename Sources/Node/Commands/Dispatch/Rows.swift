@@ -53,6 +53,16 @@ extension CommandTable {
     public static let shared = CommandTable(Command.topLevel.map(\.spec))
 }
 
+extension CommandSpec {
+    /// It reads keys that it does not name, which may be CRDT keys as well as strong ones.
+    public var listsKeys: Bool {
+        switch reach {
+        case .keysMatching, .randomKey, .scan, .database, .index: !flags.mayWrite
+        default: false
+        }
+    }
+}
+
 extension Command.Reference {
     @inlinable @inline(__always)
     public var handler: Handler { Command.all[pointee.index].handler }

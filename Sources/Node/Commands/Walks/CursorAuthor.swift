@@ -9,7 +9,7 @@ import A2NodeState
 
 public struct CursorAuthor {
     private static let bits = 24
-    private static let mask: UInt64 = 1 << bits - 1
+    private static let mask: UInt64 = (1 << bits - 1) & ~ScanCursor.eraMask
     private static let unusedBits = 64 - Partition.positionBits
     /// The bits of a hash that a cursor has no room for.
     private static let fineMask: UInt64 = 1 << (unusedBits + bits) - 1

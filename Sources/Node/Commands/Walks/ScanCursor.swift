@@ -9,8 +9,9 @@ import A2RESP
 /// A cursor has the partition in its high bits and the position in its low bits. It is below 2^53, so clients that
 /// store numbers as doubles keep it exact. Zero is both the start and the end.
 ///
-/// On spread data the lowest bits are those of a `CursorAuthor`.
+/// The lowest bits show whether a keyspace has ended since. On spread data, those of a `CursorAuthor` precede them.
 public struct ScanCursor {
+    public static let eraMask: UInt64 = 0xF
     private static let positionBits = Partition.positionBits
 
     public let partition: Int
@@ -114,7 +115,9 @@ extension ScanCursor {
 
     /// The partition at whose start a cursor of SCAN is; nil for any other cursor, and at the end of the scan.
     public static func partition(beginningAt cursor: ByteView) -> Int? {
-        guard let cursor = cursor.scanCursor.flatMap({ ScanCursor($0) }), cursor.position == 0 else { return nil }
+        guard let cursor = cursor.scanCursor.flatMap({ ScanCursor($0 & ~eraMask) }), cursor.position == 0 else {
+            return nil
+        }
         return cursor.partition == 0 ? nil : cursor.partition
     }
 }

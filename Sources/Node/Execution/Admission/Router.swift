@@ -218,8 +218,6 @@ public struct Router {
         }
         if let destination = strong.destination { return destination }
         let ofCRDTKeys = topology.isSpread ? slots.destination(ofSingle: command, arguments) : .thisNode
-        // On spread data, the home of the first partition adds the summaries.
-        let spanned = strong.spanned + (topology.isSpread ? [] : strong.counted)
-        return spanned.isEmpty ? ofCRDTKeys : .keyspaces(spanned, then: ofCRDTKeys)
+        return strong.spanned.isEmpty ? ofCRDTKeys : .keyspaces(strong.spanned, then: ofCRDTKeys)
     }
 }

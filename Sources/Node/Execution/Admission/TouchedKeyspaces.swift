@@ -8,8 +8,6 @@ import A2RESP
 struct TouchedKeyspaces {
     /// The keyspaces in which a command runs before it runs on the CRDT keys.
     private(set) var spanned: [Keyspace] = []
-    /// DBSIZE asks these for their counts, where it can. In a transaction or a script it adds their last summaries.
-    private(set) var counted: [Keyspace] = []
     private(set) var touchesCRDTKeys = false
     private var named: Keyspace?
     private var namesSeveral = false
@@ -65,11 +63,8 @@ struct TouchedKeyspaces {
                 named = nil
             }
         case .range: note(Self.scannedKeyspace(arguments, database: database, in: map))
-        case .database:
-            note(map.keyspace(of: .empty, database: database))
-            counted = map.keyspaces(inDatabase: database).filter(\.isOpen)
         case .keysMatching: addAll(under: arguments[1].literalPrefix, database: database, in: map)
-        case .flushDatabase, .randomKey: addAll(under: .empty, database: database, in: map)
+        case .database, .flushDatabase, .randomKey: addAll(under: .empty, database: database, in: map)
         case .flushAll, .kill: span(map.keyspaces)
         case .scan: addScan(arguments, database: database, in: map)
         case .index:

@@ -1,5 +1,5 @@
 /// SCAN. A key that is present from the first call to the last is returned exactly once, even if the table is resized
-/// meanwhile. Only the conversion of a keyspace makes a scan start again.
+/// meanwhile. Only the conversion or the end of a keyspace makes a scan start again.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -13,7 +13,7 @@ let scanCommands: [Command] = [
         name: "SCAN", arity: -2, flags: [.readOnly, .walks], reach: .scan, spread: .scan,
         arguments: "cursor [MATCH pattern] [COUNT count] [TYPE type]",
         summary:
-            "Lists the next batch of keys and a cursor to continue from. A key that is present throughout the scan appears exactly once, unless its keyspace is converted meanwhile.",
+            "Lists the next batch of keys and a cursor to continue from. A key that is present throughout the scan appears exactly once, unless a strong keyspace is converted or dropped meanwhile.",
         since: "2.8.0", group: "generic",
         complexity:
             "O(COUNT) per call, and O(N) to scan a database of N keys.",
@@ -31,8 +31,15 @@ let scanCommands: [Command] = [
 private func scan(_ call: inout Invocation) throws(CommandError) {
     guard let given = call.arguments[1].scanCursor else { throw .fixed("ERR invalid cursor") }
     let era = ScanEra(call)
-    let number = era.resuming(given)
     let options = try ScanOptions(call.arguments, from: 2, of: nil)
+    let resumed = era.resuming(given)
+    if resumed == nil, call.scopedPartitions.map({ !$0.contains(0) }) ?? (CursorAuthor(call) != nil) {
+        // Another home may have the first partition. The next call is routed there.
+        call.reply.array(2)
+        call.reply.bulk(Int64(era.mark))
+        return call.reply.array(0)
+    }
+    let number = resumed ?? 0
     let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys, on: call.node)
     let inKeyspace = KeyspaceCursor(number)
     let listed = call.listedPartitions
@@ -41,11 +48,14 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     walk.stopsAtScopeEnd = call.scopedPartitions != nil
     let reachesStrongKeys = walk.stopsAtScopeEnd || listed?.contains(0) ?? true
     if !call.partitions.isSingle, reachesStrongKeys, call.node.cluster.keyspaces.generation != 0 {
-        let map = call.node.cluster.keyspaces.map
+        // The client's own node may have finished an adoption that this one has not.
+        let contents = call.node.cluster.keyspaces.contents
+        let adopting = contents.adopting.filter { $0.definition.database == call.session.database }
         let later = options.pattern.withView {
-            map.keyspaces(overlapping: $0.literalPrefix, database: call.session.database)
+            contents.map.keyspaces(overlapping: $0.literalPrefix, database: call.session.database)
         }
-        let next = later.first { $0.id.scanTag > (inKeyspace?.tag ?? -1) }
+        let next = (later + (walk.stopsAtScopeEnd ? adopting : [])).filter { $0.id.scanTag > (inKeyspace?.tag ?? -1) }
+            .min { $0.id.scanTag < $1.id.scanTag }
         walk.nextCursor = next.map { KeyspaceCursor(tag: $0.id.scanTag).number } ?? 0
         if let inKeyspace, let reply = call.session.strong.gathered?.first {
             return call.replyScan(reply, from: inKeyspace, thenAt: walk.nextCursor, era)
@@ -63,26 +73,20 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
 }
 
 /// A scan lists the CRDT keys first, so it would miss the keys that a RELEASE moves behind its cursor. Therefore the
-/// lowest bits of a cursor count the releases, and a call ends at a position that leaves them free. A scan with another count starts
-/// again. So does one that an ADOPT has sent to a keyspace with a cursor for CRDT keys.
-private enum ScanEra {
-    case ofCRDTKeys(mark: UInt64)
-    case inKeyspace
-    /// On spread data, those bits belong to the `CursorAuthor`.
-    case unmarked
+/// lowest bits of a cursor count the keyspaces that have ended, and a call ends at a position that leaves them free. A scan with
+/// another count starts again. So does one that an ADOPT has sent to a keyspace with a cursor for CRDT keys.
+private struct ScanEra {
+    /// 0 inside a keyspace.
+    let mark: UInt64
+    /// On spread data, a home of release 0.11 may have made the cursor.
+    private let acceptsUnmarked: Bool
 
-    private static let mask: UInt64 = 0xFF
+    private static let mask = ScanCursor.eraMask
 
     init(_ call: borrowing Invocation) {
-        if call.partitions.isSingle {
-            self = .inKeyspace
-        } else if CursorAuthor(call) != nil {
-            self = .unmarked
-        } else {
-            let count =
-                call.node.cluster.keyspaces.generation == 0 ? 0 : call.node.cluster.keyspaces.contents.releaseCount
-            self = .ofCRDTKeys(mark: 1 + UInt64(count) % Self.mask)
-        }
+        let count = call.node.cluster.keyspaces.generation == 0 ? 0 : call.node.cluster.keyspaces.contents.endedCount
+        mark = call.partitions.isSingle ? 0 : 1 + UInt64(count) % Self.mask
+        acceptsUnmarked = CursorAuthor(call) != nil
     }
 
     /// The first position from this one on at which a call may end; nil if there is none.
@@ -91,18 +95,15 @@ private enum ScanEra {
         return position > ~fineMask ? nil : (position + fineMask) & ~fineMask
     }
 
-    func resuming(_ cursor: UInt64) -> UInt64 {
-        guard ScanCursor(cursor) != nil || KeyspaceCursor(cursor) != nil else { return cursor }
-        switch self {
-        case .ofCRDTKeys(let mark): return cursor & Self.mask == mark ? cursor & ~Self.mask : 0
-        case .inKeyspace: return KeyspaceCursor(cursor) == nil && cursor & Self.mask != 0 ? 0 : cursor & ~Self.mask
-        case .unmarked: return cursor
-        }
+    /// Nil if the scan has to start again.
+    func resuming(_ cursor: UInt64) -> UInt64? {
+        guard cursor != 0, ScanCursor(cursor) != nil || KeyspaceCursor(cursor) != nil else { return cursor }
+        let given = cursor & Self.mask
+        let isOfThisKeyspace = mark == 0 && KeyspaceCursor(cursor) != nil
+        return given == mark || given == 0 && acceptsUnmarked || isOfThisKeyspace ? cursor & ~Self.mask : nil
     }
 
-    func marking(_ cursor: UInt64) -> UInt64 {
-        if cursor != 0, case .ofCRDTKeys(let mark) = self { cursor & ~Self.mask | mark } else { cursor }
-    }
+    func marking(_ cursor: UInt64) -> UInt64 { cursor == 0 ? 0 : cursor & ~Self.mask | mark }
 }
 
 extension Invocation {

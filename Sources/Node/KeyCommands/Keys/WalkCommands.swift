@@ -245,14 +245,14 @@ private final class RandomKeyWalk: Walk {
 private func databaseSize(_ call: inout Invocation) throws(CommandError) {
     let walk = CountWalk(database: call.session.database).limited(to: call.listedPartitions)
     walk.visible = call.withoutHiddenKeys(nil)
-    let gathered = call.session.strong.gathered
-    for reply in gathered ?? [] {
+    for reply in walk.coversStrongKeys ? call.session.strong.gathered ?? [] : [] {
         walk.count += Array(reply.dropFirst().dropLast(2)).withView {
             Int(clamping: $0.canonicalInteger ?? 0) & (1 << 48 - 1)
         }
     }
-    let countsStrongKeys = gathered == nil && !call.partitions.isSingle && walk.coversStrongKeys
-    for report in countsStrongKeys ? KeyspaceReport.all(on: call.node, includesAdopting: true) : []
+    let isFirstPart = call.scopedPartitions?.contains(0) == true
+    walk.isWrapped = isFirstPart && call.session.spread.originCountsStrongKeys
+    for report in isFirstPart && !walk.isWrapped ? KeyspaceReport.all(on: call.node, includesAdopting: true) : []
     where report.keyspace.definition.database == call.session.database {
         if report.conversion == nil || call.strongConverted.contains(report.keyspace.id) {
             walk.count += report.summary.keys
@@ -267,6 +267,8 @@ private final class CountWalk: Walk {
     var count = 0
     /// Set during a conversion, when the keys have to be counted one by one.
     var visible: ListableKeys?
+    /// See `ReplyMerge.keyCount`.
+    var isWrapped = false
 
     init(database: Int) { self.database = database }
 
@@ -282,7 +284,10 @@ private final class CountWalk: Walk {
         }
     }
 
-    override func finish(_ call: inout Invocation) { call.reply.integer(count) }
+    override func finish(_ call: inout Invocation) {
+        if isWrapped { call.reply.array(1) }
+        call.reply.integer(count)
+    }
 }
 
 @Sendable

@@ -13,7 +13,7 @@ public enum CommandReach: Sendable {
     case thisNode
     case multi, select
     case keysMatching, randomKey, scan, range, debug
-    /// The command reads the whole database, and is content with the CRDT keys unless all keys are strong.
+    /// The command counts the keys of the whole database.
     case database
     case flushDatabase, flushAll, digest, export, drop
     /// The command reads or deletes the documents of the search index that its first argument names.

@@ -25,6 +25,8 @@ public struct SpreadSession: Sendable {
     /// With a `scope`: the converted keyspaces whose keys the origin takes to be strong. During a conversion this node may
     /// not agree, and all parts of a KEYS need the same view.
     public var strongAtOrigin: [KeyspaceID] = []
+    /// With a `scope`: the origin of a DBSIZE has asked the keyspaces itself, which one of release 0.11 does not.
+    public var originCountsStrongKeys = false
     /// For such a session: the id of its client, if that is a client of this node.
     public var loopbackClient: UInt64?
 

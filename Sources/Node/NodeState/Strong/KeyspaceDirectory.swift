@@ -23,8 +23,10 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
         public fileprivate(set) var declared: [KeyspaceDefinition] = []
         public fileprivate(set) var map = KeyspaceMap([])
         public fileprivate(set) var generation: UInt64 = 0
-        /// How often strong keys have become CRDT keys since the process started.
-        public fileprivate(set) var releaseCount = 0
+        /// The latest generation in which a conversion began, or moved keys to the other side.
+        public fileprivate(set) var conversionGeneration: UInt64 = 0
+        /// The keyspaces that have been released or dropped. The catalog forgets none, so all nodes come to agree on it.
+        public fileprivate(set) var endedCount = 0
 
         /// The keyspaces whose keys are still CRDT keys here.
         public var adopting: [Keyspace] {
@@ -66,6 +68,9 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
     public var generation: UInt64 { changes.load(ordering: .acquiring) }
 
     public var contents: Contents { current.withLock { $0 } }
+    public func hasConverted(since earlier: UInt64) -> Bool {
+        generation != earlier && current.withLock { $0.conversionGeneration > earlier }
+    }
     public var map: KeyspaceMap { current.withLock { $0.map } }
     /// Whether a keyspace exists, is being created, or is declared.
     public var isInUse: Bool {
@@ -108,10 +113,15 @@ public struct KeyspaceDirectory: ~Copyable, Sendable {
             let before = Set(contents.catalog.entries.filter { $0.isOpen && contents.routes($0) }.map(\.id))
             let hasReleased = before.subtracting(routed.map(\.id)).contains { edited.catalog[$0]?.isOpen == true }
             let hasConverted = hasReleased || routed.contains { $0.order != nil && !before.contains($0.id) }
-            if hasReleased { edited.releaseCount += 1 }
+            edited.endedCount = edited.catalog.entries.count {
+                $0.isDropped || $0.isReturned || edited.stances[$0.id] == .returned
+            }
             edited.map = KeyspaceMap(
                 routed, declared: edited.declared, epoch: contents.map.epoch + (hasConverted ? 1 : 0))
             edited.generation += 1
+            if hasConverted || edited.converted.map(\.order) != contents.converted.map(\.order) {
+                edited.conversionGeneration = edited.generation
+            }
             contents = edited
             changes.store(edited.generation, ordering: .releasing)
         }

@@ -60,8 +60,8 @@ struct ClientConnection: ~Copyable {
     var unanswered = UnansweredRequests()
     /// Nil unless the client was admitted beyond maxclients.
     var reservedPlace: ReservedPlace?
-    /// The generation of the keyspaces when they were last asked for their parts of a command.
-    var gatheredGeneration: UInt64 = 0
+    /// The generation of the keyspaces when the latest command was first routed.
+    var routedGeneration: UInt64 = 0
     /// Since when the pending output has exceeded the soft limit; 0 while it does not.
     var overSoftLimitSinceMilliseconds: Int64 = 0
     /// Since when its socket has taken none of the pending output; 0 otherwise.

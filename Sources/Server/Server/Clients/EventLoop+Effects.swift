@@ -6,6 +6,7 @@ import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2RESP
+import A2RESPClient
 import A2Remote
 import Synchronization
 
@@ -123,7 +124,6 @@ extension EventLoop {
             if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
             scheduler.suspend(connection, for: .admission(reason == .passwordBrake ? nil : causeOfHold))
         case (.gather(let keyspaces), let command?):
-            connection.pointee.gatheredGeneration = node.cluster.keyspaces.generation
             routing.remote.gather(command, arguments, in: keyspaces, from: connection.caller)
             routing.sendBatch(of: connection)
         default: return false
@@ -146,8 +146,9 @@ extension EventLoop {
             loop.isScriptOverdue = false
         } else {
             // A conversion may have moved keys since the keyspaces replied, so a read asks them again.
-            if connection.session.pointee.strong.gathered != nil, command?.pointee.flags.mayWrite == false,
-                connection.pointee.gatheredGeneration != node.cluster.keyspaces.generation
+            let generation = node.cluster.keyspaces.generation
+            if exchange(&connection.pointee.routedGeneration, with: generation) != generation,
+                connection.session.pointee.strong.gathered != nil, command?.pointee.flags.mayWrite == false
             {
                 probe("a read asks the keyspaces again after they have changed")
                 connection.session.pointee.strong.gathered = nil
@@ -229,12 +230,32 @@ extension EventLoop {
         _ walk: Walk, command: Command.Reference, arguments: Arguments,
         connection: UnsafeMutablePointer<ClientConnection>
     ) {
-        if advance(walk, of: connection) {
+        if advance(walk, of: connection), !isOvertaken(command, connection) {
             executor.finishWalk(
                 walk, command, arguments, reply: connection.reply, session: connection.session)
             return
         }
         scheduler.suspend(connection, for: .walk(walk, Transaction(keeping: command, arguments)))
+    }
+
+    /// Whether a conversion may have moved keys past a command that reads both kinds, so that its reply could lack them.
+    /// For the parts of a command on spread data, the client's own node decides that.
+    func isOvertaken(_ command: Command.Reference, _ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
+        command.pointee.listsKeys && node.cluster.keyspaces.hasConverted(since: connection.pointee.routedGeneration)
+            && connection.pointee.hosted == nil && connection.pointee.unwantedReplies == nil
+    }
+
+    /// Puts the command of a suspended client back in front of its input.
+    func runAgain(_ words: [[UInt8]], _ connection: UnsafeMutablePointer<ClientConnection>) {
+        probe("a listing starts again after a conversion")
+        guard connection.pointee.clientProtocol == nil else {
+            return executor.refuse(
+                .fixed("TRYAGAIN A keyspace was converted while the command was reading its keys"), connection.reply)
+        }
+        var input = ByteBuffer(capacity: connection.pointee.query.count + 64)
+        input.append(request: words)
+        input.append(connection.pointee.query.view)
+        connection.pointee.query = input
     }
 
     /// One slice of at most a millisecond. Returns whether the walk is done.
@@ -269,6 +290,7 @@ extension EventLoop {
         scheduler.areWalksHeld = false
         guard advance(walk, of: connection) else { return }
         kept.forEach { command, arguments in
+            if isOvertaken(command, connection) { return runAgain(arguments.words, connection) }
             let before = connection.pointee.unsentBytes
             executor.finishWalk(
                 walk, command, arguments, reply: connection.reply, session: connection.session)

@@ -112,6 +112,11 @@ extension EventLoop {
         case .completed(let batch, let output):
             batch.update(&connection.session.pointee)
             connection.pointee.hosted?.session.restitution = batch.restitution
+            if let (command, words, replyBytes) = batch.listing, let output, isOvertaken(command, connection) {
+                sockets.deliver(reply: Array(output.dropLast(replyBytes)), to: connection)
+                runAgain(words, connection)
+                return resume(connection)
+            }
             sockets.deliver(reply: output, to: connection)
             monitors.publish(scriptCalls: batch.scriptCalls)
             let prefix: [UInt8]? = connection.session.pointee.tracking?.mode == .broadcast ? [] : nil

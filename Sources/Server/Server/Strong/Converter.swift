@@ -60,6 +60,10 @@ final class Converter {
     }
     private var mayWrite: Bool { node.shutGate == nil && host.mayWrite(SystemClock.wallMilliseconds) }
 
+    private var migrationTerms: ConversionTerms {
+        host.migrationTerms(for: definition, isAdoption: report.order.isAdoption)
+    }
+
     private func run() {
         node.listeners.replicas.add(flushes)
         let learned = takePart()
@@ -130,7 +134,9 @@ final class Converter {
             guard contents.stances[id] == nil else { return }
             return fail("the process has started after the adoption; try again")
         }
-        if contents.declared.contains(where: definition.overlaps) {
+        if contents.declared.contains(where: definition.overlaps),
+            node.cluster.source.phase(of: definition.database) == nil
+        {
             fail("the option strong declares these keys; remove it first")
         }
         // The cleanup of an earlier ADOPT would delete the keys that this RELEASE copies.
@@ -149,7 +155,7 @@ final class Converter {
             fail("partitions are moving; try again when A2.PLACEMENT shows no moves")
         }
         if let reason = flushes.breakReason { fail(reason) }
-        if host.migrationTerms(for: definition) == .refused { fail("the database is moving from or to a Redis server") }
+        if migrationTerms == .refused { fail("the database is moving from or to a Redis server") }
         if node.isLoading || node.shutGate != nil { fail("writes are refused") }
         checkMemory()
         if let commands = node.cluster.keyspaces.obstacles.withLock({ $0[id] }) {
@@ -197,7 +203,7 @@ final class Converter {
         guard report.batch.isDrained else { return }
         if report.stage == .frozen {
             report.stage = .done
-        } else if case .partOfSwitch(let mayFreeze) = host.migrationTerms(for: definition) {
+        } else if case .partOfSwitch(let mayFreeze) = migrationTerms {
             host.noteCopied(id)
             if mayFreeze { report.stage = .caughtUp }
         } else if report.order.isForced

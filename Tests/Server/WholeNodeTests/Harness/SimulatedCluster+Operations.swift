@@ -16,9 +16,6 @@ extension SimulatedCluster {
         let time = start...nowMilliseconds
         var excuse = guarantees.excuse(forFailedOperationDuring: time)
         if error.contains("OOM") { excuse = excuse ?? guarantees.excuse(forOutOfMemoryDuring: start...start) }
-        if error.contains("is being converted"), guarantees.switches.contains(where: { $0.period.overlaps(time) }) {
-            excuse = excuse ?? .undecidedSwitch
-        }
         require(excuse, for: "an operation fails without a fault: \(error)")
         finalSteps.append { [self] in
             if lostNodes.isEmpty { awaitInQuietEnd { operation(node.isMember ? node : members[0]) } }
