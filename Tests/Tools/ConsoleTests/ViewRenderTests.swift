@@ -294,7 +294,7 @@ import Testing
                                                             ██████████
                                                             ██████████
                      ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁██████████
-            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 keyspaces 9 placement  ↵ open  : command  q quit  ? help
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 keyspaces 9 placement 0 queues  ↵ open  : command  ? help
 
             """#)
     }
@@ -327,7 +327,7 @@ import Testing
             lag behind node-2          1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms
             lag behind node-3  down 1 m 5 s       ▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇▇  340 ms
 
-            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 keyspaces 9 placement
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 strong 9 place 0 queues
             ↵ open  : command  q quit  r repair  / filter  t time  w save  ? help
 
             """#)
@@ -362,7 +362,7 @@ import Testing
                                                     ████████
                                                     ████████
                     ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁████████
-            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 keyspaces 9 placement
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 keyspaces 9 placement 0 queues
             ↵ open  : command  q quit  r repair  / filter  t time  w save  ? help
 
             """#)
@@ -412,7 +412,7 @@ import Testing
 
 
 
-            1 nodes 2 3 4 5 6 7 8 9  ↵ open  ? help
+            1 nodes 2 3 4 5 6 7 8 9 0  ? help
 
             """#)
     }

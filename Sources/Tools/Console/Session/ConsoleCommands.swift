@@ -98,6 +98,12 @@ public struct ConsoleCommand: Sendable {
             "Shows the locks granted twice, jobs taken twice, lost updates and overwritten values by key prefix, with "
                 + "examples and the command that prevents them."),
         ConsoleCommand(
+            "queues", "[--all]",
+            "Shows the lists, sorted sets and consumer groups that serve as queues: their depth, the jobs that enter "
+                + "and leave in a second, the age of the oldest, the consumers, and the time until each is empty. It "
+                + "knows the keys of Sidekiq, Celery and RQ, and looks for others among the first 100,000 keys, or with "
+                + "--all among all. A figure that the server cannot tell stays blank."),
+        ConsoleCommand(
             "groups", "KEY",
             "Shows the consumer groups of a stream, and each consumer's pending entries on each node."),
         ConsoleCommand(

@@ -16,6 +16,7 @@ enum HelpOverview {
             ":slow": "the slowest commands", ":keyspaces": "owners and voters",
             ":lag": "who is behind", ":digest": "which keys differ",
             ":placement": "copies and moves", ":conflicts": "locks granted twice",
+            ":queues": "which queue is stuck",
         ],
         "Console": [
             ":connect NODE": "go to another node", ":set": "formats, timing, pager", ":history": "the last lines",

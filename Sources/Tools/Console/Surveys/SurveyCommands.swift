@@ -77,6 +77,14 @@ enum SurveyCommands {
     }
 
     @Sendable
+    static func queues(_ invocation: ViewInvocation) -> Int32 {
+        let context = invocation.context
+        let survey = QueueSurvey(
+            address: context.namedAddress, database: context.database, searchesAll: invocation.has("all"))
+        return invocation.run(survey, database: context.database)
+    }
+
+    @Sendable
     static func memory(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
         let context = invocation.context
         let end = try invocation.milliseconds("limit").map { SystemClock.monotonicMilliseconds + $0 } ?? .max

@@ -3,7 +3,10 @@ import A2Base
 
 struct TopChoices {
     enum Pane: String, CaseIterable {
-        case nodes, lag, memory, hot, clients, slow, events, keyspaces, placement
+        case nodes, lag, memory, hot, clients, slow, events, keyspaces, placement, queues
+
+        /// With these, all panes fit into 80 columns.
+        var shortName: String { self == .keyspaces ? "strong" : self == .placement ? "place" : rawValue }
     }
 
     enum Mode: Equatable {

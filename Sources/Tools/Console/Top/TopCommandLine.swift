@@ -43,7 +43,7 @@ extension Subcommand {
     private static let topFlags = [
         CommandFlag(
             "db", letter: "n", value: "N", formerly: "database", section: "Connection",
-            "Database of the memory pane. Default: 0."),
+            "Database of the panes for memory and queues. Default: 0."),
         CommandFlag("interval", letter: "i", value: "TIME", "Time between refreshes. Default: 1s."),
         CommandFlag("timeout", letter: "t", value: "TIME", "Time to wait for a node. Default: 2s."),
         CommandFlag(
@@ -55,8 +55,8 @@ extension Subcommand {
         (
             "Keys",
             [
-                "1 to 9 or Tab select a pane: nodes, lag, memory, hot keys, clients, slow commands, events, keyspaces, "
-                    + "placement. ? lists all keys, and q quits.",
+                "1 to 9, 0 or Tab select a pane: nodes, lag, memory, hot keys, clients, slow commands, events, keyspaces, "
+                    + "placement, queues. ? lists all keys, and q quits.",
                 ": opens the command bar, where Tab completes. The name of a pane shows it. Anything else runs as "
                     + "in a2 console, and then returns: a view such as status or show KEY --nodes, or a command such as @us "
                     + "SCRIPT KILL. connect NODE switches to another cluster.",
@@ -72,7 +72,7 @@ extension Subcommand {
                 "Rates and percentiles cover the last five seconds. They count the commands of applications, and "
                     + "not administrative ones such as INFO. Latency is the time from the arrival of a request to "
                     + "its reply, including any wait for the disk or for other nodes, but not a wait that the client "
-                    + "asks for, as with BLPOP. OLDEST WAIT appears while a request has had no reply for half a second."
+                    + "asks for, as with BLPOP, and not the time in the network. OLDEST WAIT appears while a request has had no reply for half a second."
             ]
         ),
     ]

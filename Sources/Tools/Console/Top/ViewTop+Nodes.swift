@@ -146,7 +146,7 @@ extension ViewTop {
             [
                 "unix_ms": .integer(unixMilliseconds), "whole": .boolean(reading.isWhole),
                 "sentences": .list(sentences(hasKeys: false).map { .text($0.text) }),
-                "findings": .list(reading.findings.map(\.json)),
+                "findings": .list(reading.findings.map(\.json)), "remarks": .list(reading.health.remarks.map(\.json)),
                 "diverged_keys": .list(divergedKeys.map { .bytes($0.name) }), "pane": list?.json ?? .null,
                 "nodes": .list(reading.nodes.indices.map(document)), "links": ViewLag.links(reading),
                 "partitions": digest.map {

@@ -13,11 +13,11 @@ extension ViewTop {
         found += cells(findings.filter(\.isProblem))
         found += divergence(advice: "a majority, if any, repairs it, or \(hasKeys ? "press r" : "run @all A2.SYNC")")
         found += reading.unaddressedRemarks.flatMap(\.cells)
-        return found + cells(findings.filter { !$0.isProblem })
+        return found + cells(findings.filter { !$0.isProblem }) + reading.loadRemarks.map { ViewCell($0, .dim) }
     }
 
     func marked(_ sentences: [ViewCell]) -> [ViewLine] {
-        sentences.map { ViewLine(($0.tone == .plain ? "~ " : "! ") + $0.text, $0.tone) }
+        sentences.map { ViewLine(($0.tone == .plain || $0.tone == .dim ? "~ " : "! ") + $0.text, $0.tone) }
     }
 
     private func absence(of place: Int) -> ViewCell? {
@@ -38,6 +38,9 @@ extension ViewTop {
             let text = "\(name) has had no link with its peers\(since), and is not reachable from here"
             return ViewCell(text + "; check its machine and the network: it may still be serving clients", .bad)
         }
+        if node.isUnresponsive {
+            return ViewCell("\(name) has not answered\(since); " + ClusterReading.unresponsiveAdvice, .bad)
+        }
         let step = "; start it again or, if its machine is lost, see a2 help replace"
         return ViewCell(
             "\(name) is down\(since): \(reason)" + (node.id == nil || reading.answering.isEmpty ? "" : step), .bad)
@@ -57,7 +60,12 @@ extension ViewTop {
     /// For the corner of the screen: "1 cut off, 1 diverged", "all well".
     func verdict(_ sentences: [ViewCell]) -> ViewCell {
         let counts = [
-            (reading.nodes.count { $0.condition.isSilent && !$0.isRefusing && !$0.isOutOfReach }, "down"),
+            (
+                reading.nodes.count {
+                    $0.condition.isSilent && !$0.isRefusing && !$0.isOutOfReach && !$0.isUnresponsive
+                }, "down"
+            ),
+            (reading.nodes.count { $0.isUnresponsive && !$0.isOutOfReach }, "silent"),
             (reading.nodes.count(where: \.isOutOfReach), "unreachable"),
             (reading.nodes.count(where: \.isCutOff), "isolated"),
             (digest?.diverged ?? 0, "diverged"),

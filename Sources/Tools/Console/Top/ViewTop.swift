@@ -155,11 +155,10 @@ struct ViewTop: ClusterView {
         }
         let panes = TopChoices.Pane.allCases.enumerated().flatMap { number, pane in
             let isShown = pane == choices.pane
-            return [
-                ViewCell(
-                    "\(number + 1)" + (isShown || style.width >= Self.paneNamesWidth ? " " + pane.rawValue : ""),
-                    isShown ? .marked : .dim), ViewCell(" "),
-            ]
+            let name = style.width < Self.fullPaneNamesWidth ? pane.shortName : pane.rawValue
+            let hasName = isShown || style.width >= Self.paneNamesWidth
+            return (number == 0 ? [] : [ViewCell(" ")])
+                + [ViewCell("\((number + 1) % 10)" + (hasName ? " " + name : ""), isShown ? .marked : .dim)]
         }
         let own =
             choices.pane == .clients
@@ -168,13 +167,14 @@ struct ViewTop: ClusterView {
             [style.sign("↵", "Enter") + " open", ": command", "q quit"] + own + ["/ filter", "t time", "w save"]
         if choices.pane == .clients { keys = own + keys.filter { !own.contains($0) } }
         let hasTwoLines = Self.paneNamesWidth..<120 ~= style.width
-        let lead = hasTwoLines ? [] : panes + [ViewCell(" ")]
+        let lead = hasTwoLines ? [] : panes + [ViewCell("  ")]
         var line: ViewLine { ViewLine(lead + [ViewCell((keys + ["? help"]).joined(separator: "  "), .dim)]) }
         while line.width > style.width, !keys.isEmpty { keys.removeLast() }
         return hasTwoLines ? [ViewLine(panes), line] : [line]
     }
 
-    private static let paneNamesWidth = 79
+    private static let paneNamesWidth = 80
+    private static let fullPaneNamesWidth = 88
 
     // MARK: Panes
 
@@ -235,7 +235,7 @@ struct ViewTop: ClusterView {
     }
 
     private static let help = [
-        "q, Esc      quit; Esc first goes back from what Enter has opened", "1 to 9, Tab choose a pane",
+        "q, Esc      quit; Esc first goes back from what Enter has opened", "0 to 9, Tab choose a pane",
         ":           a pane, a view or any line of the console: health, @us INFO",
         "Up, Down    select a row", "Enter       on a node: its graphs and actions",
         "            on a prefix: its keys, a value, the value on each node, its history",
@@ -244,8 +244,8 @@ struct ViewTop: ClusterView {
         "r           compare and repair the nodes now (A2.SYNC)",
         "k, b        of clients: close one, show only the blocked", "w           save the screen as text and as JSON",
         "",
-        "Rates and latency cover the last five seconds, without administrative commands. Latency is execution time on "
-            + "the node. Times are UTC.",
+        "Rates and latency cover the last five seconds, without administrative commands. Latency is the time from the "
+            + "arrival of a request to its reply. Times are UTC.",
     ]
 }
 

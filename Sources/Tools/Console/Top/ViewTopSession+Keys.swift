@@ -49,7 +49,7 @@ extension ViewTopSession {
 
     private func press(letter: Unicode.Scalar, on view: ViewTop?, height: Int, _ style: ViewStyle) {
         switch letter {
-        case "1"..."9": show(Int(letter.value) - 0x31)
+        case "0"..."9": show((Int(letter.value) - 0x30 + 9) % 10)
         case ":": choices.mode = .commanding(CommandBar())
         case "?", "h":
             choices.mode = choices.mode == .help ? .browsing : .help

@@ -44,6 +44,9 @@ final class ViewTopSession: FullScreenView {
             .clients: SurveyRun(clients, gatherer, repeatMilliseconds: 2000),
             .slow: SurveyRun(SlowSurvey(), gatherer, repeatMilliseconds: 2000),
             .events: SurveyRun(EventSurvey(), gatherer, repeatMilliseconds: 2000),
+            .queues: SurveyRun(
+                QueueSurvey(address: context.namedAddress, database: context.database), gatherer,
+                database: context.database, repeatMilliseconds: 2000),
             .keyspaces: SurveyRun(KeyspaceSurvey(), gatherer, repeatMilliseconds: 1000),
             .placement: SurveyRun(PlacementSurvey(), gatherer, repeatMilliseconds: 2000),
         ]

@@ -43,6 +43,7 @@ extension NodeReading {
         case .foreign where information["role"] != nil: ViewCell(isReplica ? "replica" : "primary")
         case .foreign: ViewCell("not a2", .dim)
         case .silent where isOutOfReach && !isRefusing: ViewCell("unreachable", .warning)
+        case .silent where isUnresponsive: ViewCell("silent", .bad)
         case .silent: ViewCell(isRefusing ? "no access" : "down", .bad)
         }
     }

@@ -6,6 +6,7 @@ import A2Base
 import A2OS
 import A2Options
 import A2RESPClient
+import A2ToolSupport
 
 /// The console state that a view needs.
 struct ViewContext {
@@ -82,6 +83,7 @@ struct ViewCommand: Sendable {
         ViewCommand("memory", flags: ["all"], valued: ["limit"], run: SurveyCommands.memory),
         ViewCommand("hot", flags: ["all"], valued: ["monitor"], run: SurveyCommands.hot),
         ViewCommand("conflicts", run: { $0.run(ConflictSurvey(), rowsMax: .max) }),
+        ViewCommand("queues", flags: ["all"], run: SurveyCommands.queues),
         ViewCommand(
             "groups", takesKey: true,
             run: { $0.run(GroupSurvey(key: $0.key), database: $0.context.database, rowsMax: .max) }),
@@ -203,12 +205,32 @@ private func status(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
     if !invocation.has("timeout") { gatherer.limits.peerConnectMilliseconds = 600 }
     while true {
         let saved = (try? NamedNodes.load())?.endpoints.first { $0.description == invocation.context.namedAddress }
-        let view = ViewStatus(reading: gatherer.read(), isGate: wait != nil, savedConnection: saved?.name)
+        var reading = gatherer.read()
+        if wait == nil, reading.nodes.allSatisfy({ $0.condition.isSilent && !$0.isRefusing }),
+            case let peers = invocation.context.endpoints.flatMap(\.configuredPeers), !peers.isEmpty
+        {
+            gatherer.guess(peers)
+            reading = gatherer.read()
+        }
+        let view = ViewStatus(reading: reading, isGate: wait != nil, savedConnection: saved?.name)
         // A node that does not answer may be restarting.
         guard [ExitStatus.negative, ExitStatus.network].contains(view.status),
             SystemClock.monotonicMilliseconds < deadline,
             invocation.pause(milliseconds: 250)
         else { return invocation.show(view) }
+    }
+}
+
+extension Endpoint {
+    /// If this is the node of this machine's configuration file: its peers, which probably have the same client port.
+    fileprivate var configuredPeers: [Endpoint] {
+        guard isLoopback, socketPath == nil, let file = try? ConfigurationFile.local(),
+            let settings = try? Settings.load(flags: [], environment: [:], file: file).settings,
+            [settings.integer(.port), settings.integer(.tlsPort)].contains(Int(port))
+        else { return [] }
+        return settings.list(.peer).prefix(3).compactMap { peer in
+            peer.lastIndex(of: ":").flatMap { sibling("\(peer[..<$0]):\(port)") }
+        }
     }
 }
 

@@ -1,0 +1,136 @@
+/// One list, sorted set or consumer group of `:queues`: its recent samples, and the figures that follow from them.
+import A2Base
+
+final class WatchedQueue {
+    enum Kind: String, CaseIterable { case list, zset, stream }
+
+    struct Sample {
+        /// Monotonic.
+        let milliseconds: Int64
+        let depth: Int64
+        /// The jobs that have entered since the previous sample; nil if the server cannot tell.
+        let addedCount: Int64?
+    }
+
+    /// The worst first.
+    enum Outlook: Comparable {
+        /// Nothing leaves, and either nobody consumes or a job is overdue.
+        case stuck
+        /// Nothing has left so far, which a slow job could explain.
+        case unread
+        case growing
+        case draining(seconds: Int64)
+        case steady, scheduled, empty
+
+        var name: String {
+            switch self {
+            case .stuck: "stuck"
+            case .unread: "not read"
+            case .growing: "growing"
+            case .draining: "draining"
+            case .steady: "steady"
+            case .scheduled: "not due"
+            case .empty: "empty"
+            }
+        }
+    }
+
+    let kind: Kind
+    let key: [UInt8]
+    /// Of a stream.
+    let group: [UInt8]?
+    /// How long the oldest job has waited, or has been due.
+    var oldestMilliseconds: Int64?
+    var consumerCount: Int64?
+    /// A sorted set whose first job is in the future.
+    var isScheduled = false
+    /// The ends of a list, whose new positions show how many jobs were pushed.
+    var ends: (head: [UInt8]?, tail: [UInt8]?) = (nil, nil)
+    /// The entries that a stream has ever had. For a sorted set, its jobs up to a score.
+    var mark: (score: String, count: Int64)?
+    private(set) var samples: [Sample] = []
+    /// Monotonic. No job has left since then.
+    private var stillSinceMilliseconds: Int64 = 0
+
+    private static let samplesMax = 15
+    private static let overdueMilliseconds: Int64 = 30_000
+    /// Workers that are known to run may be busy with long jobs.
+    private static let overdueWithWorkersMilliseconds: Int64 = 600_000
+
+    init(_ kind: Kind, key: [UInt8], group: [UInt8]? = nil) {
+        self.kind = kind
+        self.key = key
+        self.group = group
+    }
+
+    var depth: Int64 { samples.last?.depth ?? 0 }
+
+    func add(depth: Int64, addedCount: Int64?, atMilliseconds now: Int64) {
+        let added = samples.last.flatMap { last in addedCount.map { max($0, depth - last.depth, 0) } }
+        if added != depth - self.depth { stillSinceMilliseconds = now }
+        samples = samples.suffix(Self.samplesMax - 1) + [Sample(milliseconds: now, depth: depth, addedCount: added)]
+    }
+
+    /// Jobs a second, over the latest samples between which the arrivals are known.
+    var rates: (added: Double, taken: Double)? {
+        let known = samples[(samples.lastIndex { $0.addedCount == nil } ?? 0)...]
+        guard let first = known.first, let last = known.last, last.milliseconds > first.milliseconds else { return nil }
+        let added = known.dropFirst().reduce(0) { $0 + ($1.addedCount ?? 0) }
+        let seconds = Double(last.milliseconds - first.milliseconds) / 1000
+        return (Double(added) / seconds, Double(added - (last.depth - first.depth)) / seconds)
+    }
+
+    var outlook: Outlook {
+        guard depth > 0, let first = samples.first, let last = samples.last else { return .empty }
+        if isScheduled { return .scheduled }
+        if rates?.taken == 0 {
+            let waited = max(oldestMilliseconds ?? 0, last.milliseconds - stillSinceMilliseconds)
+            let allowed = consumerCount == nil ? Self.overdueMilliseconds : Self.overdueWithWorkersMilliseconds
+            return consumerCount == 0 || waited >= allowed ? .stuck : .unread
+        }
+        if last.depth >= first.depth { return last.depth > first.depth ? .growing : .steady }
+        let seconds =
+            Double(depth) * Double(last.milliseconds - first.milliseconds) / Double(first.depth - last.depth) / 1000
+        return .draining(seconds: Int64(min(seconds.rounded(.up), 1e12)))
+    }
+}
+
+extension WatchedQueue {
+    private static let waitingWords = [
+        "queue", "job", "task", "celery", "work", "schedule", "retry", "delay", "defer", "wait", "due",
+    ]
+    /// Job libraries keep their history in sets and lists with similar names.
+    private static let historyWords = [
+        "finished", "failed", "dead", "completed", "canceled", "results", "wip", "started", "executions",
+    ]
+
+    private static func has(_ words: [String], in key: [UInt8]) -> Bool {
+        let name = String(decoding: key, as: UTF8.self).lowercased()
+        return words.contains { name.contains($0) }
+    }
+
+    static func isNamedLikeQueue(_ key: [UInt8]) -> Bool {
+        // Celery keeps the jobs of each priority in a list of their own.
+        key.dropLast().suffix(2).elementsEqual([0x06, 0x16]) || has(waitingWords, in: key) && !isNamedLikeHistory(key)
+    }
+
+    static func isNamedLikeHistory(_ key: [UInt8]) -> Bool { has(historyWords, in: key) }
+
+    /// Unix milliseconds for a number of seconds or milliseconds that looks like a date of this century.
+    static func time(of number: Double) -> Int64? {
+        [number * 1000, number].first { 1e12..<4.2e12 ~= $0 }.map { Int64($0) }
+    }
+
+    /// When a job in JSON was queued, as Sidekiq and many others record it.
+    static func time(ofJob job: [UInt8]) -> Int64? {
+        let members = (try? JSONReader.read(String(decoding: job, as: UTF8.self)))?.members ?? []
+        for name in ["enqueued_at", "pushedAt", "created_at", "createdAt", "timestamp"] {
+            switch members.first(where: { $0.name == name })?.value {
+            case .number(let number): return time(of: number)
+            case .integer(let number): return time(of: Double(number))
+            default: continue
+            }
+        }
+        return nil
+    }
+}
