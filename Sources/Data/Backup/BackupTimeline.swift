@@ -13,6 +13,8 @@ public struct RestorePoint {
         public let nodeName: String
         /// The end of its backup; nil if it has none before that time.
         public let afterUnixMilliseconds: Int64?
+        /// Its peers heard it, so only its backups have failed.
+        public var wasRunning = false
     }
 
     public let unixMilliseconds: Int64
@@ -132,7 +134,8 @@ public struct BackupTimeline {
             lacks.append(
                 RestorePoint.Lack(
                     node: node, nodeName: own.last?.nodeName ?? "node \(node)",
-                    afterUnixMilliseconds: source?.untilUnixMilliseconds))
+                    afterUnixMilliseconds: source?.untilUnixMilliseconds,
+                    wasRunning: !scopes.contains { $0.silentMembers.contains(node) }))
         }
         // A partition that moves may be on the lacking member at that time.
         let partitions = scopes.reduce(PartitionSet()) {

@@ -2,15 +2,17 @@
 /// sequence in them could rewrite the screen or set the clipboard.
 
 public enum ControlCharacters {
-    /// Writes C0 and C1 controls and DEL as \xHH. Tabs and line ends (LF, CRLF) stay.
+    /// Writes C0 and C1 controls, DEL and the characters that reverse the direction of text as \xHH. Tabs and line ends (LF, CRLF) stay.
     public static func escaped(_ text: String) -> String {
-        // C1 controls begin with 0xC2 in UTF-8.
-        guard text.utf8.contains(where: { $0 < 0x20 && $0 != 0x0A || $0 == 0x7F || $0 == 0xC2 }) else { return text }
+        // In UTF-8, C1 controls begin with 0xC2, and the controls of direction with 0xE2.
+        guard text.utf8.contains(where: { $0 < 0x20 && $0 != 0x0A || $0 == 0x7F || $0 == 0xC2 || $0 == 0xE2 }) else {
+            return text
+        }
         var result = String.UnicodeScalarView()
         var rest = text.unicodeScalars[...]
         while let scalar = rest.popFirst() {
             let isLayout = scalar == "\n" || scalar == "\t" || scalar == "\r" && rest.first == "\n"
-            if isLayout || scalar.properties.generalCategory != .control {
+            if isLayout || scalar.properties.generalCategory != .control && !scalar.properties.isBidiControl {
                 result.append(scalar)
             } else {
                 result.append(contentsOf: spelled(scalar).unicodeScalars)

@@ -107,7 +107,10 @@ public struct BenchOptions: Sendable {
     private mutating func check() throws(ToolFailure) {
         if seed == 0 { seed = Entropy.seed | 1 }
         switch verb {
-        case .run: break
+        case .run:
+            if let word = operands.first, word.contains(":") {
+                throw Self.usage("\(word) is no command. To name the server: a2 bench --node \(word)")
+            }
         case .versus:
             if targets.count != 2 { throw Self.usage("versus needs two servers, as in: a2 bench versus :7001 :7002") }
             if durationSeconds == nil, requests == nil { durationSeconds = 0.5 }

@@ -11,6 +11,14 @@ public struct Tool {
     public let isQuiet: Bool
     /// For a long run whose standard output is only the JSON document at its end.
     public var printsTextAsError = false
+    /// For a run whose steps are no result.
+    public var printsText = true
+    private let output = Output()
+
+    /// Shared by the copies of a tool.
+    private final class Output {
+        var hasDocument = false
+    }
 
     /// The schema version of every verb's `--json` output.
     public static let schemaVersion = 1
@@ -30,6 +38,7 @@ public struct Tool {
 
     /// One document on standard output.
     public func printJSON(_ body: (inout JSONWriter) -> Void) {
+        output.hasDocument = true
         var json = JSONWriter()
         json.object {
             $0.field("schema_version", Self.schemaVersion)
@@ -41,6 +50,7 @@ public struct Tool {
     }
 
     public func print(_ text: String) {
+        guard printsText else { return }
         if printsTextAsError { Terminal.printError(text + "\n") } else { Terminal.print(text + "\n") }
     }
 
@@ -61,6 +71,7 @@ public struct Tool {
     }
 
     public func printJSON(document: JSONValue) {
+        output.hasDocument = true
         let head: JSONValue = ["schema_version": .number(Self.schemaVersion)]
         Terminal.write(Array((head.adding(document).text + "\n").utf8), to: 1)
     }
@@ -90,6 +101,10 @@ public struct Tool {
 
     private func fail(_ message: String, _ status: Int32) -> Int32 {
         warn(message)
+        // With `--output -`, standard output is for the data.
+        if isJSON, !output.hasDocument, value("output") != "-" {
+            printJSON(document: ["error": .text(message), "exit_status": .number(Int(status))])
+        }
         return status
     }
 }

@@ -43,7 +43,7 @@ enum StatusPage {
         const find = id => document.getElementById(id);
         const make = (tag, ...children) => { const made = document.createElement(tag); made.append(...children); return made };
         const time = ms => ms == null ? "–" : ms < 2000 ? ms + " ms" : ms < 120e3 ? Math.round(ms / 1000) + " s" : Math.round(ms / 60e3) + " min";
-        const size = n => n > 1e15 ? "unknown" : n < 1e4 ? n + " B" : n < 1e7 ? Math.round(n / 1024) + " KB" : n < 1e10 ? Math.round(n / 2 ** 20) + " MB" : Math.round(n / 2 ** 30) + " GB";
+        const size = n => n > 1e15 ? "unknown" : n < 1024 ? n + " B" : n < 2 ** 20 ? (n / 1024).toFixed(1) + " KB" : n < 2 ** 30 ? (n / 2 ** 20).toFixed(1) + " MB" : (n / 2 ** 30).toFixed(1) + " GB";
         const named = flat => Object.fromEntries(flat.flatMap((name, at) => at % 2 ? [] : [[name, flat[at + 1]]]));
         const styled = (className, element) => Object.assign(element, { className });
         const say = text => { find("main").hidden = true; find("verdict").replaceChildren(styled("critical", make("p", text))) };
@@ -87,15 +87,16 @@ enum StatusPage {
             })));
         }
 
-        // The last hour: a bar for each sample of ten seconds, the latest at the right.
+        // Up to an hour, and at least two minutes: a bar for each sample of ten seconds, the latest at the right.
         function chart(title, text, samples, figure) {
             const values = samples.map(figure), peak = Math.max(...values), space = "http://www.w3.org/2000/svg";
             const svg = document.createElementNS(space, "svg"), path = document.createElementNS(space, "path");
-            svg.setAttribute("viewBox", "0 0 360 100"); svg.setAttribute("preserveAspectRatio", "none");
-            path.setAttribute("d", values.map((value, at) => `M${360 - values.length + at} 100v${-100 * value / (peak || 1)}h1V100z`).join(""));
+            const width = Math.max(values.length, 12);
+            svg.setAttribute("viewBox", `0 0 ${width} 100`); svg.setAttribute("preserveAspectRatio", "none");
+            path.setAttribute("d", values.map((value, at) => `M${width - values.length + at} 100v${-100 * value / (peak || 1)}h1V100z`).join(""));
             svg.append(path);
             return make("figure", make("figcaption", title),
-                make("small", text(Math.round(peak))), svg, make("footer", make("small", "0, an hour ago"), make("small", "now")));
+                make("small", text(Math.round(peak))), svg, make("footer", make("small", `0, ${Math.round(width / 6)} min ago`), make("small", "now")));
         }
 
         function showNode(info, peers, samples) {

@@ -44,7 +44,8 @@ enum RotateVerb {
         let name = secret == .certificates ? "ca.crt" : secret.rawValue
         tool.print("The former \(name) " + (overlap > .zero ? "works until \(TimeText.utc(end))." : "no longer works."))
         if secret != .peerSecret {
-            tool.print("Applications need the new one, from \(tool.value("output") ?? "that file on any node").")
+            let place = tool.value("output") ?? "the file \(name) in the configuration directory of any node"
+            tool.print("Applications need the new \(name). Copy it from \(place).")
         }
         return status
     }

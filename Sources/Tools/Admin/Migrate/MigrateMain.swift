@@ -16,6 +16,7 @@ public enum MigrateMain {
         Tool.run(arguments) { tool in
             var tool = tool
             tool.printsTextAsError = tool.isJSON
+            tool.printsText = !tool.isQuiet
             return try MigrationRun(tool).run()
         }
     }
@@ -65,7 +66,7 @@ private struct MigrationRun {
             if try target.status()["source"].isEmpty, !tool.has("force"),
                 let keys = try target.existingKeys(in: source.order.databases)
             {
-                tool.print("obstacle: \(keys)")
+                tool.show(obstacle: keys)
                 obstacles.append(keys)
             }
             if tool.isJSON { tool.printJSON(document: ["obstacles": .list(obstacles.map { .text($0) })]) }

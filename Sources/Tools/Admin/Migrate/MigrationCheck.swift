@@ -45,6 +45,13 @@ struct StrongChoice {
     }
 }
 
+extension Tool {
+    /// An obstacle is an error, so it is shown with --quiet too.
+    func show(obstacle: String) {
+        if printsText { print("obstacle: \(obstacle)") } else { warn("obstacle: \(obstacle)") }
+    }
+}
+
 struct MigrationCheck {
     private(set) var strong: StrongChoice
     private(set) var obstacles: [String] = []
@@ -86,7 +93,7 @@ struct MigrationCheck {
 
     private mutating func report(obstacle: String) {
         obstacles.append(obstacle)
-        tool.print("obstacle: \(obstacle)")
+        tool.show(obstacle: obstacle)
     }
 
     private mutating func checkServer(_ connection: Connection) throws {
@@ -167,7 +174,13 @@ struct MigrationCheck {
     /// All databases share the libraries.
     private mutating func checkLibraries() throws {
         let own = try KeyFetcher(target.connection).libraries()
-        for library in (try? KeyFetcher(source.connections[0]).libraries()) ?? []
+        let libraries = (try? KeyFetcher(source.connections[0]).libraries()) ?? []
+        for library in libraries where library.text.text.lowercased().contains("select") {
+            tool.print(
+                "note: the function library \(library.name) may run SELECT: make sure that it uses no database that stays behind"
+            )
+        }
+        for library in libraries
         where own.contains(where: { $0.field == library.field && $0.text != library.text }) {
             report(
                 obstacle: "the function library \(library.name) would replace another one of that name in the cluster")

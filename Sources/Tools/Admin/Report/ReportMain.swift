@@ -13,7 +13,7 @@ public enum ReportMain {
     /// INFO errorstats is left out, because a script can make a value the code of its error.
     private static let questions: KeyValuePairs<String, String> = [
         "report": "A2.REPORT", "peers": PeerReading.command, "history": "A2.HISTORY", "keyspaces": "A2.KEYSPACE LIST",
-        "placement": "A2.PLACEMENT", "metrics": "A2.METRICS",
+        "placement": "A2.PLACEMENT", "metrics": "A2.METRICS", "info-crdt": "INFO crdt",
         "info":
             "INFO server clients memory persistence stats replication a2 quotas strong placement tier cpu commandstats latencystats keyspace",
     ]

@@ -121,14 +121,10 @@ final class MemorySurvey: Survey {
 
     /// Empty for a server that is not a2.
     private static func budget(_ info: InfoText) -> [String] {
-        guard let shares = info["a2_memory_shares"] else { return [] }
+        guard info["a2_memory_limit"] != nil else { return [] }
         func size(_ field: String) -> String { ViewNumber.bytes(info.integer(field) ?? 0) }
-        let limits = shares.split(separator: ",").map { $0.split(separator: "=") }.map { pair in
-            "\(pair.first ?? "") \(ViewNumber.bytes(pair.last.flatMap { Int64($0) } ?? 0))"
-        }
         return [
-            "process: \(size("used_memory_rss")) of \(size("a2_memory_limit")), of which \(size("a2_memory_unaccounted")) is code and buffers",
-            "shares: " + limits.joined(separator: ", "),
+            "process: \(size("used_memory_rss")) of \(size("a2_memory_limit")), of which \(size("a2_memory_unaccounted")) is code and buffers"
         ]
     }
 

@@ -68,6 +68,7 @@ enum ViewText {
 
     static func isControl(_ scalar: Unicode.Scalar) -> Bool {
         scalar.value < 0x20 || 0x7F..<0xA0 ~= scalar.value || 0x2028...0x202E ~= scalar.value
+            || 0x2066...0x2069 ~= scalar.value
     }
 
     /// A key or value as one can type it again: bare where nothing in it needs quotes, else quoted as redis-cli does.

@@ -57,6 +57,7 @@ extension RestorePoint.Lack {
     var text: String {
         let writes = afterUnixMilliseconds.map { "after \(TimeText.utc($0))" } ?? "(it has no backup yet)"
         return "the writes of \(nodeName) \(writes) are restored only if they had reached another node"
+            + (wasRunning ? ", as is likely: it was running, and only its backup is missing" : "")
     }
 }
 
@@ -118,6 +119,16 @@ struct BackupChoice {
         let history = ClusterHistory()
         let skipped = catalog.timeline(of: clusterID).skippedWrites(keys: keys)
         let time = point.unixMilliseconds
+        let folder = Environment.all["TMPDIR"] ?? "/tmp"
+        if case let bytes = point.sources.reduce(0, { $0 + $1.bytes }), let space = MachineFacts.diskSpace(folder),
+            space.freeBytes < bytes
+        {
+            // An early time needs only a part of the log.
+            tool.warn(
+                "the backups have \(String(humanBytes: bytes)), and \(folder) has "
+                    + "\(String(humanBytes: space.freeBytes)) free: if they do not fit, set TMPDIR to another directory"
+            )
+        }
         for backup in point.sources {
             let copy = try history.newCopy()
             guard let listed = try unpack(backup, untilUnixMilliseconds: point.horizonUnixMilliseconds, into: copy)

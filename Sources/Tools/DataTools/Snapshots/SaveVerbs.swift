@@ -22,6 +22,10 @@ extension Tool {
 
     func format(of path: String) throws -> SnapshotFormat {
         if let word = try arguments.choice("format"), let format = SnapshotFormat(rawValue: word) { return format }
+        if path.hasSuffix(".rdb") {
+            throw UsageError(
+                "\(path) would not be a file that Redis can read: use a2 snapshot export-rdb, or another name")
+        }
         return SnapshotFormat.named(path) ?? .binary
     }
 

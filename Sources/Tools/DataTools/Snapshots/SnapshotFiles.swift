@@ -79,6 +79,11 @@ public enum SnapshotOpening {
             return try BinarySnapshot(contents, named: "standard input")
         }
         let beginning = try ByteSource(path: path).peek(64)
+        if ["REDIS", "VALKEY"].contains(where: { beginning.starts(with: $0.utf8) }) {
+            throw .corrupt(
+                "\(path) is an RDB file of Redis or Valkey, and no snapshot of a2. To check it: a2 snapshot import-rdb \(path) --check"
+            )
+        }
         return isText(beginning) ? TextSnapshot(path) : try BinarySnapshot(path)
     }
 

@@ -164,7 +164,9 @@ struct UndoMoment {
         return Flush.lastFirst(of: parts, strongParts, isSpread: archive.isSpread).map { flush in
             UndoMoment(
                 end: PastEnd(unixMilliseconds: flush.unixMilliseconds, frames: flush.frames),
-                event: flush.last.map { "a flush on \($0.header.origin.label)" } ?? "a flush of strong keys",
+                // With spread data each home deletes its own keys, and only the audit log has the client's node.
+                event: flush.last.map { archive.isSpread ? "a flush" : "a flush on \($0.header.origin.label)" }
+                    ?? "a flush of strong keys",
                 databases: flush.databases, strongFrames: flush.strongFrames,
                 loggedFrames: logged.map { parts in
                     PartitionSet(
