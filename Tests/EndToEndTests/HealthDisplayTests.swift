@@ -7,7 +7,8 @@ extension EndToEnd {
             "The tools tell what clients get",
             arguments: [
                 "refusing_node", "differing_settings", "report", "systemd", "histogram", "slow_script", "busy_digest",
-                "paused_node", "crowded_node", "flush", "lost_directory", "stuck_subscriber",
+                "paused_node", "crowded_node", "flush", "lost_directory", "stuck_subscriber", "queues",
+                "broken_configuration",
             ])
         func steps(name: String) throws { try runSteps(name, of: "health.py") }
     }

@@ -50,6 +50,9 @@ public struct ProcessReadings: Sendable {
     public var keyMigrationConnections = 0
     /// Nil if there is no TLS port.
     public var certificate: (fingerprint: String, secondsLeft: Int, lifetimeSeconds: Int)?
+    /// The authority that expires first in the chain of that certificate.
+    public var issuer: (name: String, secondsLeft: Int, lifetimeSeconds: Int)?
+    public var monitorCount = 0
     public var inputBytes: UInt64 = 0
     public var outputBytes: UInt64 = 0
     public var reads: UInt64 = 0
@@ -59,8 +62,8 @@ public struct ProcessReadings: Sendable {
     public var inputBufferBytesMax = 0
     public var outputBufferBytesMax = 0
     public var clientBytes = 0
-    /// The hosts of the clients, counted only while they are near maxclients.
-    public var clientHosts = FrequentValues<[UInt8]>()
+    /// All clients while they are near maxclients. Otherwise those of the last minute, and only while their number grows.
+    public var clientOrigins = FrequentValues<ClientOrigin>()
     /// CPU time of all event loops.
     public var loopCPUMicroseconds: Int64 = 0
     /// Up to a second old.
@@ -106,6 +109,8 @@ public struct ProcessInterface: Sendable {
     public var makeSpool: @Sendable () -> Spool? = { nil }
     /// Why the process can open no further file; nil if it can.
     public var descriptorShortage: @Sendable () -> String? = { nil }
+    /// An upper bound; nil without a limit.
+    public var freeDescriptorCount: @Sendable () -> Int? = { nil }
     /// Returns cryptographically random bytes.
     public var secretBytes: @Sendable (Int) -> [UInt8] = { [UInt8](repeating: 0, count: $0) }
     /// For ACL LOAD and ACL SAVE.

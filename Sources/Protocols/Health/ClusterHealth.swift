@@ -28,12 +28,50 @@ public struct ClusterHealth: Equatable, Sendable {
             if finding.code == .linkDown, !withoutLinks.isDisjoint(with: ends) { continue }
             add(finding)
         }
+        blameCommonEnd()
         findings.sort { $0.rank < $1.rank }
+    }
+
+    /// The sharp changes of the load.
+    public var remarks: [Finding] { nodes.flatMap(\.remarks) }
+
+    public static let interfaceAdvice =
+        "check the firewall, the interface and the MTU of that machine. Your task is to repair the network, and to remove no node"
+
+    /// Each node takes its peer for the cause of a bad link. If several links are bad, the node at which all of them end
+    /// explains them best.
+    private mutating func blameCommonEnd() {
+        let symptoms = findings.filter(\.code.isOfPair)
+        let links = Set(symptoms.flatMap { symptom in symptom.nodes.map { Set([$0, symptom.subject]) } })
+        guard links.count >= 2, let name = links.reduce(links.first ?? [], { $0.intersection($1) }).first,
+            let node = node(named: name), !node.findings.contains(where: \.code.disturbsLinks),
+            // Fetching missed writes explains a lag, but not links that make no progress.
+            !node.has("catching-up") || symptoms.contains(where: { $0.code == "node-stalled" }),
+            // A node behind NAT has its own finding, and so has a clock.
+            !symptoms.allSatisfy({ $0.code == "peer-port-closed" && $0.subject == name }),
+            !findings.contains(where: { $0.code == "clock-ahead" }),
+            let worst = symptoms.min(by: { $0.severity.rank < $1.severity.rank })
+        else { return }
+        let others = Set(links.joined()).subtracting([name]).sorted()
+        let peers = others.count > 3 ? "\(others.count) peers" : others.joined(separator: " and ")
+        let cannotDial = symptoms.allSatisfy { $0.code == "peer-port-closed" }
+        var blame = Finding(
+            .networkOfNode, worst.severity, node: name,
+            evidence: cannotDial
+                ? "it cannot open connections to \(peers), although other nodes can"
+                : "its links with \(peers) are in trouble, and no other link is",
+            nextStep: cannotDial ? "let that machine connect to the peer ports of the others" : Self.interfaceAdvice)
+        blame.sinceUnixMilliseconds = symptoms.map(\.sinceUnixMilliseconds).min() ?? 0
+        findings.removeAll { $0.code == "peer-port-closed" && $0.subject != name }
+        // Their advice is to wait, which would not help.
+        findings.removeAll { $0.code == "catching-up" }
+        findings.insert(blame, at: 0)
     }
 
     public static let linkAdvice = "check that node, and the network between the peer ports; see: a2 help partition"
 
     private mutating func add(_ finding: Finding) {
+        var finding = finding
         let index = findings.firstIndex { other in
             guard other.code == finding.code else { return false }
             if finding.code == .linkDown { return other.nodes == [finding.subject] && finding.nodes == [other.subject] }
@@ -47,6 +85,10 @@ public struct ClusterHealth: Equatable, Sendable {
             // Of the two ends, keep the one that knows the cause.
             if finding.nextStep != Self.linkAdvice { findings[index] = finding }
             return
+        }
+        // Only the node with the clients knows the key, and the worst view counts.
+        if finding.key != nil && findings[index].key == nil || finding.severity.rank < findings[index].severity.rank {
+            swap(&finding, &findings[index])
         }
         findings[index].nodes += finding.nodes
         findings[index].sinceUnixMilliseconds = min(

@@ -13,6 +13,9 @@ public struct Finding: Equatable, Sendable {
         public static let nodeUnreachable: Code = "node-unreachable"
         public static let linkDown: Code = "link-down"
         public static let isolated: Code = "isolated"
+        public static let networkOfNode: Code = "network-of-node"
+        public static let cpuStarved: Code = "cpu-starved"
+        public static let loadChanged: Code = "load-changed"
         public static let healthUnknown: Code = "health-unknown"
         public static let notReady: Code = "not-ready"
         public static let memberJoining: Code = "member-joining"
@@ -34,7 +37,22 @@ public struct Finding: Equatable, Sendable {
 
         /// The application causes it, so it is no reason to delay the restart of the next node.
         public var isOfApplication: Bool {
-            ["conflicts", "cache-thrashing", "logins-failing", "client-stuck"].contains(self)
+            ["conflicts", "cache-thrashing", "logins-failing", "client-stuck", "consumers-stopped"].contains(self)
+        }
+
+        /// Its subject is a peer, and either end or the network between them may be at fault.
+        var isOfPair: Bool {
+            [.linkDown, "link-flapping", "link-tunnelled", "peer-port-closed", "replication-lag", "node-stalled"]
+                .contains(self)
+        }
+
+        /// It can make the links of its node look bad.
+        var disturbsLinks: Bool {
+            [
+                .isolated, .notReady, .cpuStarved, .diskSlow, .snapshotFailed, "script-slow", "merge-stalled",
+                "overloaded", "clock-behind",
+            ]
+            .contains(self) || stopsWrites
         }
 
         private static let symptoms: Set<Code> = [

@@ -10,6 +10,8 @@ public struct NodeHealth: Equatable, Sendable {
     /// By the node's own clock.
     public var unixMilliseconds: Int64 = 0
     public var findings: [Finding] = []
+    /// Sharp changes of the load. Only the node's own reply has them, and they are no sign of a problem.
+    public var remarks: [Finding] = []
     /// The settings that should be the same on all nodes.
     public var settings: [String: String] = [:]
     /// The load of the last seconds, for the status page.

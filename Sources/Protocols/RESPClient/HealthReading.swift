@@ -21,6 +21,7 @@ extension NodeHealth {
     private init(_ fields: [String: ReplyValue]) {
         self.init(name: printable(fields["name"]))
         findings = (fields["findings"]?.elements ?? []).prefix(Self.entriesMax).map { Finding($0.fields, node: name) }
+        remarks = (fields["remarks"]?.elements ?? []).prefix(Self.entriesMax).map { Finding($0.fields, node: name) }
         for (name, figure) in fields["figures"]?.fields ?? [:] { figures[name] = figure.integer }
     }
 }

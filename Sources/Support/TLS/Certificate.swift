@@ -51,6 +51,13 @@ public final class Certificate {
         handle = try read(text: pem) { PEM_read_bio_X509($0, nil, nil, nil) }
     }
 
+    public static func all(inPEM text: String) throws(TLSFailure) -> [Certificate] {
+        let ending = "-----END CERTIFICATE-----"
+        return try text.split(separator: ending).filter { $0.contains("BEGIN CERTIFICATE") }.map {
+            (part) throws(TLSFailure) in try Certificate(pem: part + ending + "\n")
+        }
+    }
+
     /// Self-signed if there is no issuer.
     public init(
         _ purpose: Purpose, for key: PrivateKey, days: Int,
@@ -100,6 +107,11 @@ public final class Certificate {
     public var pem: [UInt8] { written { PEM_write_bio_X509($0, handle) } }
 
     public var hasRSAKey: Bool { EVP_PKEY_is_a(X509_get0_pubkey(handle), "RSA") == 1 }
+
+    /// Compares only the names.
+    public func isIssued(by other: Certificate) -> Bool {
+        X509_NAME_cmp(X509_get_issuer_name(handle), X509_get_subject_name(other.handle)) == 0
+    }
 
     public var hasBegun: Bool { X509_cmp_current_time(X509_get0_notBefore(handle)) < 0 }
 

@@ -29,11 +29,7 @@ public struct Issuer {
     public init(pem: String) throws(TLSFailure) {
         key = try PrivateKey(pem: pem)
         certificate = try Certificate(pem: pem)
-        let ending = "-----END CERTIFICATE-----"
-        chain = []
-        for part in pem.split(separator: ending) where part.contains("BEGIN CERTIFICATE") {
-            chain.append(try Certificate(pem: part + ending + "\n"))
-        }
+        chain = try Certificate.all(inPEM: pem)
     }
 
     public var pem: String { String(decoding: key.pem + chain.flatMap(\.pem), as: UTF8.self) }

@@ -1,7 +1,7 @@
 """Stages incidents on real nodes, and checks that every display gives the same code: health.py BINARY NAME.
 
 The gate runs a few, without a bound on time. `incidents` and `healthy_load` are part of .ci/nightly."""
-import json, pathlib, re, shutil, tarfile, threading, timeit, urllib.request
+import json, pathlib, re, resource, shutil, signal, tarfile, threading, timeit, urllib.request
 from nodes import *
 
 DETECTION_SECONDS_MAX = 15
@@ -65,15 +65,22 @@ def ends(node, code):
     until(lambda: code not in [each["code"] for each in findings(node)])
 
 
-@contextlib.contextmanager
 def repeating(client, commands, pause_seconds=0.05):
+    def send():
+        client.wire.send_packed_command(client.wire.pack_commands(commands))
+        for _ in commands:
+            client.read()
+
+    return in_background(send, pause_seconds)
+
+
+@contextlib.contextmanager
+def in_background(step, pause_seconds):
     stop = threading.Event()
 
     def repeat():
         while not stop.wait(pause_seconds):
-            client.wire.send_packed_command(client.wire.pack_commands(commands))
-            for _ in commands:
-                client.read()
+            step()
 
     thread = threading.Thread(target=repeat)
     thread.start()
@@ -385,11 +392,152 @@ def closed_peer_port():
     return expect(first, "peer-port-closed", "node-2", status=0)
 
 
+def remark(node, *words):
+    """Returns the seconds until a2 status has a remark with these words."""
+    began = time.monotonic()
+    until(lambda: all(word in " ".join(a2(f"status -p {node.port}").stdout.partition("remark: ")[2].split()) for word in words), pause_seconds=0.5)
+    return time.monotonic() - began
+
+
+def with_usual_load():
+    first, second = start()
+    second.call("MSET page:a v page:b v"), second.call("SETRANGE menu 400000 v")
+    client = Client(second.port)
+    client("CLIENT SETNAME shop")
+    with repeating(client, [("GET", "page:a"), ("GET", "page:b")]):
+        until(lambda: int(info(second)["uptime_in_seconds"]) > 32, 60, pause_seconds=0.5)
+    assert "remark" not in a2(f"status -p {first.port}").stdout
+    return first, client
+
+
+def hot_value():
+    first, client = with_usual_load()
+    with repeating(client, [("GET", "page:a"), ("GET", "menu"), ("GET", "page:b")]):
+        return remark(first, "node-2: the traffic", "by GET", "(shop)", "menu")
+
+
+def falling_hit_rate():
+    first, client = with_usual_load()
+    with repeating(client, [("GET", f"page:v2:{number}") for number in range(5)]):
+        return remark(first, "node-2: the hit rate fell", "page:*")
+
+
+def silent_application():
+    first, _ = with_usual_load()
+    return remark(first, "node-2: requests fell", "(shop)")
+
+
+def keys_storm():
+    first, second = start()
+    for step in range(60):
+        second.call("MSET", *[word for number in range(10_000) for word in (f"session:{step}:{number}", "v")])
+    await_health(first)
+    with repeating(Client(second.port), [("KEYS", "*s*n*missing*")], 0.001):
+        return expect(first, "latency-high", "KEYS from 127.0.0.1")
+
+
+def filling_queue():
+    first, second = start(flags="--maxmemory 64mb")
+    with repeating(Client(second.port), [("RPUSH", "mail", "x" * 50_000)]):
+        seconds = expect(first, "running-out", "mostly by RPUSH")
+        assert [each["key"] for each in findings(first) if each["code"] == "running-out"] == ["mail"]
+    return seconds
+
+
+def stopped_consumers():
+    first, second = start()
+    second.call("XGROUP CREATE orders billing 0 MKSTREAM"), second.call("XGROUP CREATECONSUMER orders billing one")
+    with repeating(Client(second.port), [("XADD", "orders", "*", "f", "v")]):
+        seconds = expect(first, "consumers-stopped", status=0)
+        assert re.search(r"orders billing .* stuck", paste(first, "consumers-stopped"))
+    return seconds
+
+
+def connection_leak():
+    first, second = start(flags="--maxclients 5000")
+    leaked = []
+    with in_background(lambda: leaked.append(Client(second.port)) or leaked[-1]("CLIENT SETNAME leaky"), 0.05):
+        seconds = expect(first, "running-out", "from 127.0.0.1 (leaky)")
+        assert "are from 127.0.0.1 (leaky)" in paste(first, "running-out")
+    return seconds
+
+
+def broken_configuration():
+    write("node.toml", "hz = 10\n")
+    (first,) = start(1, "--config node.toml")
+    write("node.toml", "hz = 10\nmaxmemroy = '1gb'\n")
+    seconds = expect(first, "next-start-fails", "maxmemroy")
+    write("node.toml", "hz = 10\n")
+    ends(first, "next-start-fails")
+    return seconds
+
+
+def foreign_key():
+    first, second = start()
+    shutil.copy("certificates/localhost.key", "own.key")
+    assert second.call("CONFIG SET tls-key-file own.key") == b"OK"
+    shutil.copy("certificates/ca.key", "own.key")
+    return expect(first, "next-start-fails", "is not the key of")
+
+
+def expiring_issuer():
+    first, second = start()
+    subprocess.run(
+        "openssl req -x509 -new -key certificates/ca.key -subj /CN=middle -days 1 -out middle.crt && "
+        "openssl req -new -key certificates/localhost.key -subj /CN=localhost | openssl x509 -req -CA middle.crt "
+        "-CAkey certificates/ca.key -days 400 -out chain.crt && cat middle.crt >> chain.crt", shell=True, check=True, capture_output=True)
+    assert second.call("CONFIG SET tls-cert-file chain.crt") == b"OK"
+    return expect(first, "certificate-expiring", "the authority middle", status=0)
+
+
+def starved_node():
+    first, second = start()
+
+    def starve():
+        second.process.send_signal(signal.SIGSTOP), time.sleep(2.5), second.process.send_signal(signal.SIGCONT)
+
+    with in_background(starve, 0.5):
+        began = time.monotonic()
+        shown = []
+        until(lambda: shown.append(a2(f"status -p {first.port}").stdout) or "cpu-starved on node-2" in shown[-1])
+    assert not [text for text in shown if re.search(r"cluster replace|\bdown\b|disk", text)], shown
+    return time.monotonic() - began
+
+
+def no_descriptors():
+    first, second = start()
+    resource.prlimit(second.process.pid, resource.RLIMIT_NOFILE, (8, 8))
+    began = time.monotonic()
+    until(lambda: "open-files-exhausted on node-2" in a2(f"status -p {first.port}").stdout)
+    return time.monotonic() - began
+
+
+def queues():
+    """The figures of :queues are compared with what the test has pushed and popped, on a2 and on Redis."""
+    for port in Node().port, start_redis():
+        client = Client(port)
+        old = json.dumps({"class": "Mail", "enqueued_at": time.time() - 300})
+        for line in ["SADD queues mail idle", "XGROUP CREATE orders billing 0 MKSTREAM", "XGROUP CREATECONSUMER orders billing one",
+                     f"ZADD schedule {time.time() + 900} later", "ZADD leaders 7 ann", "RPUSH feed:17 post", "SET plain v"]:
+            assert not isinstance(client(line), str), line
+        client("LPUSH queue:mail", old), client("RPUSH thumbnails", *range(2000))
+        numbers = iter(range(2000, 1 << 30))
+        lines = ["LPUSH queue:mail {}", "RPUSH thumbnails {}", "LPOP thumbnails 3", "XADD orders * f {}",
+                 "XREADGROUP GROUP billing one NOACK STREAMS orders >"]
+        with in_background(lambda: [client(line.format(next(numbers))) for line in lines], 0.02):
+            rows = {row["key"]: row for row in json.loads(a2(f"console -p {port} --json -c :queues").stdout)["rows"]}
+        assert sorted(rows) == ["orders", "queue:idle", "queue:mail", "schedule", "thumbnails"], rows
+        assert [rows[key]["state"] for key in ("queue:mail", "thumbnails", "schedule", "queue:idle")] == ["stuck", "draining", "not due", "empty"], rows
+        assert rows["queue:mail"]["oldest_ms"] // 100_000 == 3 and rows["orders"]["out_per_second"] > 0, rows
+        assert 2.5 < rows["thumbnails"]["out_per_second"] / rows["thumbnails"]["in_per_second"] < 3.5, rows
+
+
 def incidents():
     for incident in (dead_node, memory_full, full_cache, hot_key, big_key, failing_commands, refusing_node, certificate,
                      lost_quorum, lag, slow_commands, slow_script, differing_settings, paused_node, slow_strong_writes,
                      crowded_node, slow_subscriber, stuck_subscriber, unread_replies, wrong_password, thrashing_cache, flush, lost_directory, flapping_link, clock_behind,
-                     closed_client_port, closed_peer_port):
+                     closed_client_port, closed_peer_port, hot_value, falling_hit_rate, silent_application, keys_storm, filling_queue,
+                     stopped_consumers, connection_leak, broken_configuration, foreign_key, expiring_issuer, starved_node, no_descriptors):
         seconds = incident()
         print(f"{incident.__name__}: {seconds:.1f} s", flush=True)
         assert seconds <= DETECTION_SECONDS_MAX

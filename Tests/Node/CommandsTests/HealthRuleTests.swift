@@ -26,14 +26,46 @@ import Testing
 
     @Test("Only steady growth gives a forecast") func forecast() {
         func minutesLeft(_ free: (Int) -> Int) -> Int64? {
-            var forecast = Forecast()
-            for minute in 0...20 { forecast.note(freeBytes: free(minute), nowMilliseconds: Int64(minute) * 60_000) }
+            var forecast = Forecast(of: .memory)
+            for minute in 0...20 { forecast.note(free: free(minute), nowMilliseconds: Int64(minute) * 60_000) }
             return forecast.shortage.map { $0.leftMilliseconds / 60_000 }
         }
         #expect(minutesLeft { 1000 - 10 * $0 } == 80)
         #expect(minutesLeft { 1_000_000 - 10 * $0 } == nil)
         #expect(minutesLeft { $0 < 15 ? 1000 : 100 } == nil)
         #expect(minutesLeft { 1000 - 300 * ($0 % 3) } == nil)
+    }
+
+    @Test("A fast leak gives a forecast within 15 seconds, and a burst gives none") func fastForecast() {
+        func firstSecond(of resource: Forecast.Resource, _ used: (Int) -> Int) -> Int? {
+            var forecast = Forecast(of: resource)
+            return (0..<200).first { second in
+                forecast.note(free: 10_000 - used(max(second - 100, 0)), nowMilliseconds: Int64(second) * 1000)
+                return forecast.shortage != nil
+            }
+        }
+        #expect(100...115 ~= firstSecond(of: .memory) { 100 * $0 } ?? 0)
+        #expect(100...115 ~= firstSecond(of: .connections) { 10 * $0 } ?? 0)
+        #expect(firstSecond(of: .memory) { 1000 * min($0, 5) } == nil)
+        #expect(firstSecond(of: .connections) { 50 * ($0 % 7) } == nil)
+    }
+
+    @Test("The node at which all bad links end is blamed, unless it has another cause") func commonEnd() {
+        func blamed(_ reports: [NodeHealth]) -> [String] {
+            ClusterHealth(answers: reports.map { [$0] }).findings.map { "\($0.code) \($0.place)" }
+        }
+        var closed = report("eu", "peer-port-closed", about: "us")
+        closed.findings.append(finding("peer-port-closed", on: "eu", about: "ap"))
+        #expect(blamed([closed, NodeHealth(name: "us"), NodeHealth(name: "ap")]) == ["network-of-node eu"])
+        let behindNAT = ["us", "ap"].map { report($0, "peer-port-closed", about: "eu") }
+        #expect(blamed(behindNAT + [NodeHealth(name: "eu")]) == ["peer-port-closed ap, us"])
+        let lagging = [report("us", "replication-lag", about: "ap"), report("eu", "link-flapping", about: "ap")]
+        #expect(blamed(lagging + [NodeHealth(name: "ap")]).first == "network-of-node ap")
+        #expect(blamed(lagging + [report("ap", .diskSlow)]).first == "disk-slow ap")
+        #expect(blamed(lagging + [report("ap", "catching-up")]).first == "catching-up ap")
+        let stalled = ["us", "eu"].map { report($0, "node-stalled", about: "ap") }
+        #expect(blamed(stalled + [report("ap", "catching-up")]).first == "network-of-node ap")
+        #expect(blamed([lagging[0], NodeHealth(name: "eu"), NodeHealth(name: "ap")]) == ["replication-lag us"])
     }
 
     @Test("A finding keeps its start, waits for its delay, and lingers") func timing() {

@@ -24,7 +24,99 @@ extension SimulatedCluster {
     }
 }
 
+extension SimulatedCluster {
+    /// Runs the commands ten times a second, and returns the first description that node 1 has within the time.
+    @discardableResult
+    fileprivate func load(
+        _ client: SimulatedClient, seconds: Int, _ commands: (Int) -> [String],
+        until describe: (NodeHealth) -> String? = { _ in nil }
+    ) -> String? {
+        for step in 0..<seconds * 10 {
+            _ = client.run(commands(step).map(\.words))
+            pass(milliseconds: 100)
+            guard step % 10 == 9, let text = describe(NodeHealth.all(in: ask(self[1], "A2.HEALTH"), of: "")[0]) else {
+                continue
+            }
+            return text
+        }
+        return nil
+    }
+
+    fileprivate func client(named name: String) -> SimulatedClient {
+        let client = client(1)
+        client.call("CLIENT SETNAME " + name)
+        return client
+    }
+}
+
+extension [Finding] {
+    fileprivate func text(of code: Finding.Code, _ subject: String = "") -> String? {
+        first { $0.code == code && $0.subject == subject }?.summary(nowUnixMilliseconds: 0)
+    }
+}
+
 @Suite(.longRunning, .needsDebugBuild) struct HealthTests {
+    @Test("A steady load has no remark, and a change names its command, client and keys") func changedLoad() {
+        simulate(Layout(regions: [1], fsync: "everysec")) { cluster in
+            let shop = cluster.client(named: "shop")
+            _ = shop.run((0..<8).map { ["SET", "page:\($0)", "v"] } + [["SETRANGE", "menu", "400000", "v"]])
+            func usual(_ step: Int) -> [String] { (0..<8).map { "GET page:\($0)" } }
+            let changes: [(subject: String, words: [String], commands: (Int) -> [String])] = [
+                (
+                    "bytes", ["by GET", "(shop)", ": menu"],
+                    { Array(usual($0).prefix(3)) + ["GET menu"] + usual($0).dropFirst(3) }
+                ),
+                (
+                    "hit-rate", ["fell from 100% to", ": page:v:*"],
+                    { step in (0..<8).map { "GET page:v:\(step * 8 + $0)" } }
+                ),
+                ("requests", ["fell", "(shop)"], { _ in [] }),
+            ]
+            for (subject, words, commands) in changes {
+                cluster.load(shop, seconds: 12, usual)
+                let early = cluster.load(shop, seconds: 35, usual) { $0.remarks.first?.evidence }
+                cluster.expect(early == nil, "the usual load has the remark \(early ?? "")")
+                let text =
+                    cluster.load(shop, seconds: 15, commands) { $0.remarks.text(of: .loadChanged, subject) } ?? ""
+                cluster.expect(words.allSatisfy(text.contains), "the remark on \(subject) is '\(text)'")
+            }
+        }
+    }
+
+    @Test("A queue that will fill the memory is named in time, and a full cache is not") func runningOut() {
+        simulate(Layout(regions: [1], fsync: "everysec", options: ["maxmemory=16mb"])) { cluster in
+            let mailer = cluster.client(named: "mailer")
+            let job = String(repeating: "x", count: 20_000)
+            let text = cluster.load(mailer, seconds: 15, { _ in ["RPUSH mail " + job, "GET k"] }) {
+                $0.findings.text(of: "running-out", "memory")
+            }
+            cluster.expect(
+                ["by RPUSH", "(mailer)", ": mail"].allSatisfy((text ?? "").contains), "the finding is \(text ?? "")")
+            cluster.awaitFindings([])
+            mailer.call("CONFIG SET maxmemory-policy allkeys-lru")
+            let ofCache = cluster.load(mailer, seconds: 20, { ["SET page:\($0) " + job] }) {
+                $0.findings.first?.evidence
+            }
+            cluster.expect(ofCache == nil, "a cache has the finding \(ofCache ?? "")")
+        }
+    }
+
+    @Test("A group is reported while its consumers have stopped, and only then") func stoppedConsumers() {
+        simulate(Layout(regions: [1], fsync: "everysec")) { cluster in
+            let client = cluster.client(1)
+            client.call("XGROUP CREATE orders billing 0 MKSTREAM")
+            let add = "XADD orders * f v"
+            let slow = [add, add, "XREADGROUP GROUP billing one COUNT 1 NOACK STREAMS orders >"]
+            func finding(_ health: NodeHealth) -> String? { health.findings.text(of: "consumers-stopped") }
+            cluster.expect(
+                cluster.load(client, seconds: 20, { _ in slow }, until: finding) == nil, "a slow group is reported")
+            let text = cluster.load(client, seconds: 15, { _ in [add] }, until: finding) ?? ""
+            cluster.expect(text.hasSuffix(": orders"), "the finding is '\(text)'")
+            let end = cluster.load(client, seconds: 3, { _ in slow }) { finding($0) == nil ? "ended" : nil }
+            cluster.expect(end != nil, "the finding outlasts its cause")
+        }
+    }
+
     @Test("A network partition and a stopped node are told apart, and the nodes stay ready") func links() {
         simulate(Layout(hasKeyspace: true)) { cluster in
             cluster.awaitFindings([])

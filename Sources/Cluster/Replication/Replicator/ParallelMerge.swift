@@ -132,6 +132,8 @@ final class ParallelMerge<Locking: PartitionLocking> {
         for lane in lanes {
             let context = lane.executor.context
             main.context.pointee.logEntriesWritten &+= exchange(&context.pointee.logEntriesWritten, with: 0)
+            main.context.pointee.framesWritten &+= exchange(&context.pointee.framesWritten, with: 0)
+            main.context.pointee.frameBytes &+= exchange(&context.pointee.frameBytes, with: 0)
         }
         let left = lanes.flatMap(\.left).sorted { $0.lowerBound < $1.lowerBound }
         return Outcome(byteCount: end, appliedCount: frameCount - left.count, left: left)

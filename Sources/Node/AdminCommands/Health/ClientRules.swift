@@ -19,7 +19,7 @@ let clientRules: [FindingRule] = [
         let limit = facts.settings.integer(.maxclients)
         return .when(
             limit - limit / 10..<limit ~= facts.readings.connectedClients,
-            "it has \(facts.readings.connectedClients) of the \(limit) clients that maxclients allows\(facts.busiestHost)"
+            "it has \(facts.readings.connectedClients) of the \(limit) clients that maxclients allows\(facts.busiestOrigin)"
         )
     },
     FindingRule(
@@ -49,6 +49,11 @@ let clientRules: [FindingRule] = [
                     + facts.console("CLIENT KILL ID \(reader.id)"), ageMilliseconds: age)
         ]
     },
+    FindingRule(
+        code: "monitor-running", severity: .notice, timing: .after(seconds: 300),
+        meaning: "A client runs MONITOR, which slows down every command and shows it all values.",
+        nextStep: "close that client, whose flags contain O: a2 console :clients"
+    ) { .when($0.readings.monitorCount > 0, "a client runs MONITOR") },
     FindingRule(
         code: "client-buffers-large", severity: .notice, timing: .after(seconds: 5),
         meaning:
@@ -81,20 +86,22 @@ let clientRules: [FindingRule] = [
     },
     FindingRule(
         code: "certificate-expired", severity: .critical,
-        meaning: "The TLS certificate has expired, so clients that verify it cannot connect.",
+        meaning:
+            "The TLS certificate or an authority in its chain has expired, so clients that verify it cannot connect.",
         nextStep: "replace tls-cert-file and tls-key-file. If a2 cluster made them, renew them without verifying the "
             + "node: a2 cluster rotate certificates --insecure"
     ) { facts in
-        guard let left = facts.readings.certificate?.secondsLeft, left <= 0 else { return [] }
-        return [Observation(evidence: "its TLS certificate has expired", ageMilliseconds: Int64(-left) * 1000)]
+        guard let (name, left, _) = facts.earliestCertificate, left <= 0 else { return [] }
+        return [Observation(evidence: "\(name) has expired", ageMilliseconds: Int64(-left) * 1000)]
     },
     FindingRule(
         code: "certificate-expiring", severity: .warning,
-        meaning: "The TLS certificate expires within 14 days. Before the last quarter of its life this is a notice, "
+        meaning:
+            "The TLS certificate or an authority in its chain expires within 14 days. Before the last quarter of its life this is a notice, "
             + "because short-lived certificates are renewed automatically.", nextStep: renewal
     ) { facts in
-        guard let (_, left, lifetime) = facts.readings.certificate, 1..<14 * 86_400 ~= left else { return [] }
-        let evidence = "its TLS certificate expires in " + String(roughMilliseconds: Int64(left) * 1000)
+        guard let (name, left, lifetime) = facts.earliestCertificate, 1..<14 * 86_400 ~= left else { return [] }
+        let evidence = "\(name) expires in " + String(roughMilliseconds: Int64(left) * 1000)
         return [Observation(evidence: evidence, severity: left > lifetime / 4 ? .notice : .warning)]
     },
     FindingRule(
@@ -112,14 +119,15 @@ let clientRules: [FindingRule] = [
         code: "commands-failing", severity: .critical,
         meaning: "At least 20 commands of applications have failed in the last ten seconds, and 5% of all. Below 50% "
             + "this is a warning. For a quiet application, five that are half of all give a notice. "
-            + "MOVED, ASK, NOSCRIPT, BUSYGROUP, VERMISMATCH, EXHAUSTED and LOADING do not count.",
+            + "MOVED, ASK, NOSCRIPT, BUSYGROUP, VERMISMATCH, EXHAUSTED, LOADING and WRONGPASS do not count, nor does an "
+            + "unknown subcommand of CLIENT.",
         nextStep:
-            "unless another finding explains the error, correct that client; see all errors: a2 console @NODE INFO errorstats",
+            "unless another finding explains the error, correct that client or its ACL user; see all errors: a2 console @NODE INFO errorstats",
         check: failingCommands),
     FindingRule(
         code: "writes-uncertain", severity: .notice, timing: .lingering(seconds: 20),
         meaning: "The node has answered UNCERTAIN: these writes may or may not have taken effect.",
-        nextStep: "if no node was restarted, check the links and the disks"
+        nextStep: "unless a node was restarted or another finding explains it, check the links: a2 console :lag"
     ) { .when($0.recent[.uncertainWrites] > 0, countText($0.recent[.uncertainWrites], "request") + " got UNCERTAIN") },
     FindingRule(
         code: "script-slow", severity: .warning,
@@ -203,7 +211,7 @@ private let renewal =
 private let clientsAdvice =
     "raise maxclients, or set timeout to close idle clients; first look for a leak: a2 console :clients --by idle"
 
-private func databaseText(_ database: Int) -> String { database == 0 ? "" : ", in database \(database)" }
+func databaseText(_ database: Int) -> String { database == 0 ? "" : ", in database \(database)" }
 
 private func userText(_ name: [UInt8]?) -> String {
     guard let name, !name.isEmpty else { return "" }
@@ -220,7 +228,7 @@ private func refusedConnections(_ facts: HealthFacts) -> [Observation] {
     guard facts.readings.connectedClients >= limit else {
         return refused.map { [Observation(evidence: $0, nextStep: refusals.first?.value.reason)] } ?? []
     }
-    let evidence = "it has all \(limit) clients that maxclients allows\(facts.busiestHost)"
+    let evidence = "it has all \(limit) clients that maxclients allows\(facts.busiestOrigin)"
     return [Observation(evidence: evidence + (refused.map { "; " + $0 } ?? ""))]
 }
 
@@ -229,14 +237,11 @@ private func failingCommands(_ facts: HealthFacts) -> [Observation] {
     let failures = facts.recent.failures
     let total = facts.recent[.commands] + facts.recent[.forwardedRequests]
     let isFrequent = failures.total >= max(20, total / 20)
-    guard isFrequent || failures.total >= max(5, total / 2), let (most, count) = failures.first else { return [] }
-    let row = CommandTable.shared.allRows.first { $0.pointee.index == most.row }
-    // A script chooses its error, and may put a value there.
-    let isOfScript = row?.pointee.flags.contains(.runsScript) == true
+    guard isFrequent || failures.total >= max(5, total / 2), let (text, count) = facts.commonestFailure else {
+        return []
+    }
     let evidence =
-        "\(percentText(failures.total, of: total)) of its commands fail: \(count) "
-        + (isOfScript ? "errors" : Array(most.code.prefix(32)).text) + " \(facts.recentText)"
-        + (row.map { " for " + $0.pointee.fullName.uppercased() } ?? "") + userText(most.user)
+        "\(percentText(failures.total, of: total)) of its commands fail: \(count) \(text) \(facts.recentText)"
     return [
         Observation(
             evidence: evidence, severity: !isFrequent ? .notice : failures.total * 2 >= total ? .critical : .warning)
@@ -273,7 +278,24 @@ private func highLatency(_ facts: HealthFacts) -> [Observation] {
 }
 
 extension HealthFacts {
-    fileprivate var busiestHost: String { readings.clientHosts.first.map { ", \($1) from \($0.text)" } ?? "" }
+    var busiestOrigin: String { readings.clientOrigins.first.map { "; \($1) are from \($0.text)" } ?? "" }
+
+    /// "WRONGTYPE for INCR of user shop", and how often that has happened.
+    var commonestFailure: (text: String, count: Int)? {
+        guard let (most, count) = recent.failures.first else { return nil }
+        let row = CommandTable.shared.allRows.first { $0.pointee.index == most.row }
+        // A script chooses its error, and may put a value there.
+        let code = row?.pointee.flags.contains(.runsScript) == true ? "errors" : Array(most.code.prefix(32)).text
+        return (code + (row.map { " for " + $0.pointee.fullName.uppercased() } ?? "") + userText(most.user), count)
+    }
+
+    /// The certificate that expires first in the node's chain.
+    fileprivate var earliestCertificate: (name: String, secondsLeft: Int, lifetimeSeconds: Int)? {
+        let own = readings.certificate.map { ("its TLS certificate", $0.secondsLeft, $0.lifetimeSeconds) }
+        guard let issuer = readings.issuer, issuer.secondsLeft < (own?.1 ?? .min) else { return own }
+        let name = "the authority \(Culprit.escaped(Array(issuer.name.utf8))) in its TLS chain"
+        return (name, issuer.secondsLeft, issuer.lifetimeSeconds)
+    }
 
     /// The cause of the clients' wait, and the next step.
     fileprivate func explanation(of cause: WaitCause) -> (awaited: String, nextStep: String) {

@@ -40,7 +40,8 @@ public struct FindingRule: Sendable {
 
     /// Within a severity, causes come before their symptoms.
     public static let all =
-        crashRules + resourceRules + replicationRules + placementRules + conflictRules + clientRules + fleetRules
+        crashRules + resourceRules + replicationRules + placementRules + conflictRules + trendRules + clientRules
+        + fleetRules
 
     func findings(_ facts: HealthFacts) -> [Finding] {
         check(facts).map { seen in
@@ -74,10 +75,9 @@ extension Node {
             activity.closePeriod(totals: totals, latency: latency, waits: waits, nowMilliseconds: now)
         }
         let facts = HealthFacts(self, unixMilliseconds: unixMilliseconds)
-        let free = (memory: facts.freeMemoryBytes, disk: facts.reclaimableDiskBytes)
+        let free = Forecast.Resource.allCases.map(facts.free)
         health.forecasts.withLock { forecasts in
-            forecasts.memory.note(freeBytes: free.memory, nowMilliseconds: now)
-            forecasts.disk.note(freeBytes: free.disk, nowMilliseconds: now)
+            for index in forecasts.indices { forecasts[index].forecast.note(free: free[index], nowMilliseconds: now) }
         }
         health.publish(facts.judge())
     }
@@ -92,6 +92,7 @@ extension Node {
         return [
             .hits: counts.keyspaceHits, .misses: counts.keyspaceMisses, .evictions: counts.evictedKeys,
             .commands: commands.calls + commands.rejected, .forwardedRequests: forwarded,
+            .commandTicks: commands.ticks, .clientBytes: readings.inputBytes &+ readings.outputBytes,
             .connections: readings.connectionsReceived,
             .loopCPUMicroseconds: UInt64(clamping: readings.loopCPUMicroseconds),
             .writesWithoutMemory: memory.writesRefused.load(ordering: .relaxed),
@@ -105,7 +106,9 @@ extension Node {
     /// This node's report, made now so that a script sees the effect of its last step, and then those of the peers.
     func healthReports(unixMilliseconds: Int64) -> [NodeHealth] {
         let facts = HealthFacts(self, unixMilliseconds: unixMilliseconds)
-        return [facts.judge()] + facts.peerHealth
+        var own = facts.judge()
+        own.remarks = facts.loadRemarks
+        return [own] + facts.peerHealth
     }
 }
 
@@ -120,7 +123,7 @@ private func health(_ call: inout Invocation) throws(CommandError) {
     call.reply.bulk("nodes")
     call.reply.array(reports.count)
     for report in reports {
-        call.reply.map(4)
+        call.reply.map(5)
         call.reply.field("name", report.name)
         call.reply.field("region", report.region)
         call.reply.findings(report.findings, showsKeys: showsKeys)
@@ -130,12 +133,13 @@ private func health(_ call: inout Invocation) throws(CommandError) {
             call.reply.bulk(name)
             call.reply.integer(figure)
         }
+        call.reply.findings(report.remarks, as: "remarks", showsKeys: showsKeys)
     }
 }
 
 extension ReplyWriter {
-    fileprivate mutating func findings(_ findings: [Finding], showsKeys: Bool) {
-        bulk("findings")
+    fileprivate mutating func findings(_ findings: [Finding], as label: StaticString = "findings", showsKeys: Bool) {
+        bulk(label)
         array(findings.count)
         for finding in findings {
             map(9)

@@ -80,7 +80,9 @@ let placementRules: [FindingRule] = [
     },
     FindingRule(
         code: "votes-pending", severity: .warning, timing: .after(seconds: 30),
-        meaning: "The node cannot earn its vote in some partitions, so quorum commands survive fewer failures.",
+        meaning:
+            "The node has new copies of some partitions, but too few other holders run to confirm them. Until then it "
+            + "does not count toward their quorum, so quorum commands survive fewer failures.",
         nextStep: "start the nodes of its region that are down, or remove them with a2 cluster remove"
     ) { facts in
         let count = facts.cluster.claimsPending

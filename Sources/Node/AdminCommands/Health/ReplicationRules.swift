@@ -16,6 +16,14 @@ let replicationRules: [FindingRule] = [
         meaning: "The node has several peers and reaches none. It serves on, and has the only copy of its new writes.",
         nextStep: "if its peers run, repair the network, and do not remove this node; see: a2 help partition",
         check: isolation),
+    // Only the reports of several nodes can show this, so `ClusterHealth` adds it.
+    FindingRule(
+        code: .networkOfNode, severity: .warning,
+        meaning:
+            "Several links are in trouble, all of them end at one node, and that node has no other cause. If they "
+            + "are only tunnelled or dialled from the other side, this is a notice.",
+        nextStep: ClusterHealth.interfaceAdvice
+    ) { _ in [] },
     FindingRule(
         code: .nodeUnreachable, severity: .warning, isShared: true,
         meaning: "No node in reach has heard a member for three seconds. It may still serve clients elsewhere.",
@@ -46,7 +54,7 @@ let replicationRules: [FindingRule] = [
     FindingRule(
         code: "node-stalled", severity: .warning, isShared: true,
         meaning: "A member is running, but does not apply or sync writes, or loses packets. Others serve its keys.",
-        nextStep: "check the disk of that node, and the network to it"
+        nextStep: "unless that node reports disk-slow, check the network to it for packet loss and a wrong MTU"
     ) { facts in
         facts.peers.filter(\.isStalled).map { peer in
             Observation(
@@ -211,7 +219,11 @@ let replicationRules: [FindingRule] = [
         meaning:
             "Keys differed between nodes that had the same writes. They are repaired, unless keys-disputed is reported too.",
         nextStep: "this is a bug or faulty memory; send a report to the maintainers: a2 report -o report.tgz"
-    ) { .when($0.recent[.divergedKeys] > 0, "it has found " + countText($0.recent[.divergedKeys], "diverged key")) },
+    ) {
+        .when(
+            $0.recent[.divergedKeys] > 0,
+            "since its start it has found " + countText(Int(clamping: $0.cluster.divergedKeys), "diverged key"))
+    },
     FindingRule(
         code: "settings-differ", severity: .notice, isShared: true,
         meaning: "The nodes differ in their version, or in an option that clients depend on, such as fsync.",
@@ -280,7 +292,8 @@ extension HealthFacts {
     fileprivate func causeOfDelay(with peer: ClusterReport.Peer) -> String? {
         let codes: [Finding.Code] = peer.isInTouch ? [.writesRefused, .notReady, "script-slow"] : []
         for case let end? in [node.health.latest?.health, peerReports[peer.replica]?.health] {
-            guard let code = ([.diskFull, .openFilesExhausted, .diskSlow] + codes).first(where: end.has) else {
+            guard let code = ([.diskFull, .openFilesExhausted, .diskSlow, .cpuStarved] + codes).first(where: end.has)
+            else {
                 continue
             }
             return "this follows from \(code) on \(end.name)"

@@ -35,6 +35,28 @@ let resourceRules: [FindingRule] = [
             + "lost and it has no peer, save the data in its memory now: a2 snapshot save -o rescue.a2s"
     ) { facts in facts.disk.directoryFault.map { [Observation(evidence: "its data directory \($0)")] } ?? [] },
     FindingRule(
+        code: "next-start-fails", severity: .warning,
+        meaning:
+            "The node's configuration file or TLS files have changed, and are invalid. It keeps running with the former "
+            + "ones, but would not start again.",
+        nextStep: "do not restart the node; correct that file, and the finding ends within ten seconds"
+    ) { facts in
+        facts.node.health.startObstacles.withLock { $0 }.sorted(by: <).map { kind, reason in
+            Observation(evidence: "it could not start again with its \(kind): \(reason)", subject: kind)
+        }
+    },
+    FindingRule(
+        code: .cpuStarved, severity: .warning,
+        meaning:
+            "The process has twice had to wait a second or more for the CPU, so its clients and peers find it slow or silent.",
+        nextStep: "check the CPU limit of its container, the load of its machine, and swapping. Do not replace the node"
+    ) { facts in
+        .when(
+            facts.recent.lateCount >= 2 && !facts.disk.diskIsSlow && facts.cluster.stall != .stuckDisk,
+            "its process did not run for \(String(roughMilliseconds: facts.recent.lateMilliseconds)) of the last \(String(roughMilliseconds: facts.recent.milliseconds))"
+        )
+    },
+    FindingRule(
         code: .writesRefused, severity: .critical,
         meaning: "The node rejects all writes, because of its clock or its membership.",
         nextStep: "see a2-replication(7), and its log: a2 console :events"
@@ -90,11 +112,6 @@ let resourceRules: [FindingRule] = [
         nextStep: memoryAdvice
     ) { .when($0.freeMemoryBytes != nil && $0.isNearMemoryLimit && !$0.isMemoryFull, "it has \($0.memoryText)") },
     FindingRule(
-        code: "memory-running-out", severity: .notice,
-        meaning: "The data has grown steadily for a quarter of an hour, and will fill the memory within a day.",
-        nextStep: memoryAdvice
-    ) { shortage(of: "memory", $0.node.health.forecasts.withLock { $0.memory }) },
-    FindingRule(
         code: "tier-low", severity: .warning,
         meaning: "The tier is 90% full under the policy noeviction. Once it is full, memory fills and writes fail.",
         nextStep: "free or enlarge its file system, restart the node with a larger tier-size, or delete keys"
@@ -121,7 +138,8 @@ let resourceRules: [FindingRule] = [
     FindingRule(
         code: "tier-blocking", severity: .warning,
         meaning:
-            "Reads from the tier that nothing could start ahead have delayed other commands for a fifth of the time.",
+            "Commands have read values from the tier without naming their keys beforehand, as a script can. Other "
+            + "commands have waited for these reads for a fifth of the time.",
         nextStep: "pass all keys of scripts in KEYS, avoid SORT with BY or GET, or raise maxmemory"
     ) { facts in
         let milliseconds = facts.recent[.blockingLoadMicroseconds] / 1000
@@ -136,10 +154,11 @@ let resourceRules: [FindingRule] = [
     ) { .when(!$0.cluster.evictionWarning.isEmpty, $0.cluster.evictionWarning) },
     FindingRule(
         code: .diskFull, severity: .critical,
-        meaning: "The node cannot write to its disk. It rejects writes, and replication to it pauses.",
+        meaning:
+            "The node cannot write to its disk. It rejects writes, and replication to it pauses once its backlog is full.",
         nextStep: diskAdvice
     ) { facts in
-        var effects = facts.disk.diskIsFull ? ["rejects writes and pauses replication"] : []
+        var effects = facts.disk.diskIsFull ? ["rejects writes and will fall behind its peers"] : []
         if facts.keyspaces.contains(where: \.isDiskFull) { effects.append("cannot vote in strong keyspaces") }
         guard !effects.isEmpty else { return [] }
         let evidence = "its disk is full, so it " + effects.joined(separator: ", and ")
@@ -156,7 +175,7 @@ let resourceRules: [FindingRule] = [
         let shortage = facts.node.process.descriptorShortage()
         guard facts.disk.shortage == .descriptors else { return .when(shortage != nil, shortage ?? "") }
         let cause = shortage ?? "it has reached its limit of open files"
-        return [Observation(evidence: cause + ", so it rejects writes and pauses replication")]
+        return [Observation(evidence: cause + ", so it rejects writes and will fall behind its peers")]
     },
     FindingRule(
         code: "disk-low", severity: .warning,
@@ -169,11 +188,6 @@ let resourceRules: [FindingRule] = [
             "only \(String(humanBytes: space.freeBytes)) of \(String(humanBytes: space.totalBytes)) is free on its disk"
         )
     },
-    FindingRule(
-        code: "disk-running-out", severity: .notice,
-        meaning: "The disk has filled steadily for a quarter of an hour, and will be full within a day. History that "
-            + "the node can drop does not count.", nextStep: diskAdvice
-    ) { shortage(of: "disk", $0.node.health.forecasts.withLock { $0.disk }) },
     FindingRule(
         code: .diskSlow, severity: .critical, meaning: "Writes have waited seconds for the disk.",
         nextStep: "check the load of the disk, and the kernel log"
@@ -250,17 +264,11 @@ let resourceRules: [FindingRule] = [
     },
 ]
 
-private let memoryAdvice =
+let memoryAdvice =
     "raise maxmemory and any memory-limit, choose a maxmemory-policy, or delete keys; see what fills it: a2 console :memory"
-private let diskAdvice = "free space in the file system of its data directory, or enlarge it"
+let diskAdvice = "free space in the file system of its data directory, or enlarge it"
 
 private func withoutCode(_ error: String) -> String { String(error.drop { $0 != " " }.dropFirst()) }
-
-private func shortage(of resource: String, _ forecast: Forecast) -> [Observation] {
-    guard let (rate, left) = forecast.shortage else { return [] }
-    let time = String(roughMilliseconds: left)
-    return [Observation(evidence: "at \(String(humanBytes: rate)) a minute, its \(resource) is full in \(time)")]
-}
 
 extension HealthFacts {
     private var memoryLimitBytes: Int {

@@ -45,6 +45,8 @@ open class Walk {
     /// The cold values that the next visit needs. Unless its caller fetches them, that visit waits for the disk.
     public var wantedValues: ColdRequest?
     public var fetch: ColdFetch?
+    /// The time of its command so far, if that is counted only at the end.
+    public var uncountedTicks: UInt64?
 
     public init() {}
 

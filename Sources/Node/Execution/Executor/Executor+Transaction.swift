@@ -110,7 +110,7 @@ extension Executor {
                     return nil
                 }
             }
-            walk.finish(&call)
+            finish(walk, &call)
             return nil
         case .host(let request): return request
         case .rollBack(let error) where scriptTicksAtStart == nil:

@@ -14,12 +14,14 @@ extension Executor {
     public mutating func stepWalk(_ walk: Walk, bucketsMax: Int) -> Bool {
         guard let index = walk.partition else { return true }
         if reserved.contains(index) { return walk.passParked() && walk.partition == nil }
+        let start = locking.ticks()
         locking.acquire(index)
         var visit = PartitionVisit(partition: partitions[index], context: context, bucketsMax: bucketsMax)
         walk.visit(&visit)
         commitOne(index)
         locking.release(index)
         if keyspaces.scope == nil { spillIfPressed() }
+        walk.uncountedTicks? &+= locking.ticks() &- start
         return walk.partition == nil
     }
 
@@ -32,7 +34,16 @@ extension Executor {
             arguments: arguments, command: command, reply: reply, session: session, context: context,
             partitions: partitions, node: node)
         if command.pointee.flags.mayWrite { session.pointee.tokens.written = .all }
+        startTiming()
+        finish(walk, &call)
+    }
+
+    /// The time since the last command, or since `startTiming`, is charged to the walk too.
+    mutating func finish(_ walk: Walk, _ call: inout Invocation) {
         walk.finish(&call)
+        let start = ticksAtStart
+        startTiming()
+        if let ticks = walk.uncountedTicks.take() { count(&call, ticks: ticks &+ (ticksAtStart &- start)) }
     }
 
     /// One slice of a partition's background work: frees expired keys, settles stable history, resizes tables,

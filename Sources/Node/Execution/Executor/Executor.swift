@@ -24,6 +24,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     /// When the current command began.
     var ticksAtStart: UInt64 = 0
     var samplePace = SamplePace()
+    private var loadSampler = LoadSampler()
     #if DEBUG
         /// For the simulator: whether every tenth draft is rolled back and run again.
         public var rehearsesRollback = false
@@ -253,9 +254,25 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         let now = locking.ticks()
         let elapsed = now &- ticksAtStart
         ticksAtStart = now
+        if call.command.pointee.flags.contains(.walks), leavesCountToWalk(call, ticks: elapsed) { return }
+        count(&call, ticks: elapsed)
+    }
+
+    /// The slices of a walk are charged to its command. Those of the tools would only fill the slow log.
+    @inline(never)
+    private func leavesCountToWalk(_ call: borrowing Invocation, ticks: UInt64) -> Bool {
+        guard case .walk(let walk) = call.effect, call.command.pointee.flags.contains(.ofApplications) else {
+            return false
+        }
+        walk.uncountedTicks = ticks
+        return true
+    }
+
+    @inline(__always)
+    mutating func count(_ call: inout Invocation, ticks elapsed: UInt64) {
         statistics.count(call.command.pointee.index, ticks: elapsed)
         if elapsed > node.statistics.slowTicks.load(ordering: .relaxed) { noteSlow(&call, elapsed) }
-        if samplePace.isDue() { sampleKey(of: call) }
+        if samplePace.isDue() { sample(call, ticks: elapsed) }
     }
 
     @inline(never)
@@ -292,13 +309,30 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     private func noteSlow(_ call: inout Invocation, _ ticks: UInt64) {
         node.statistics.noteSlow(
             call.command, call.arguments, call.session, ticks: ticks, nowMilliseconds: call.nowMilliseconds)
+        guard call.command.pointee.flags.contains(.ofApplications) else { return }
+        let sample = LoadSample(call.command, call.arguments, call.session, weight: 1, ticks: ticks)
+        node.health.activity.withLock { $0.add(sample) }
     }
 
     @inline(never)
-    private mutating func sampleKey(of call: borrowing Invocation) {
+    private mutating func sample(_ call: borrowing Invocation, ticks: UInt64) {
+        let counters = LoadSampler.Counters(
+            outputBytes: call.replyPointer.pointee.outputBytes, misses: context.pointee.keyspaceMisses,
+            endTicks: ticksAtStart)
+        // `noteSlow` records each slow command.
+        if let load = loadSampler.take(weight: samplePace.weight, ticks: ticks, counters),
+            call.command.pointee.flags.contains(.ofApplications),
+            ticks <= node.statistics.slowTicks.load(ordering: .relaxed)
+        {
+            var sample = LoadSample(call.command, call.arguments, call.session, weight: load.weight, ticks: ticks)
+            sample.replyBytes = load.replyBytes
+            sample.misses = load.misses
+            node.health.activity.withLock { [sample] in $0.add(sample) }
+        }
         node.statistics.hotKeys.sample(
             call.command, arguments: call.arguments, database: call.session.database, partitions: node.partitions,
             pace: &samplePace)
+        if loadSampler.needsNext { samplePace.sampleNext() }
         if !call.command.pointee.hasSingleKey {
             node.health.conflicts.noteKeys(call.command, call.arguments, call.session)
         }

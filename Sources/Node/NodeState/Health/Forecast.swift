@@ -1,37 +1,70 @@
-/// Predicts when free memory or disk space ends. A load, a snapshot or a burst is no trend: the space has to shrink in
-/// each of several periods, and the slowest of those rates counts.
+/// Predicts when a resource runs out. A load, a snapshot or a burst is no trend: what is free has to shrink in each of
+/// several periods, and the slowest of those rates counts. Short periods find a fast leak, and long ones a slow leak.
 
 public struct Forecast: Sendable {
-    /// The most free space in each finished period, oldest first.
-    private var peaks: [Int] = []
-    private var open: (startMilliseconds: Int64, peak: Int)?
-    private var freeBytes = 0
+    public enum Resource: String, CaseIterable, Sendable {
+        case memory, disk, connections, descriptors
 
-    private static let periodMilliseconds: Int64 = 240_000
-    private static let periodCount = 4
-
-    public init() {}
-
-    /// Nil: the space cannot run out.
-    public mutating func note(freeBytes: Int?, nowMilliseconds now: Int64) {
-        guard let freeBytes else {
-            self = Forecast()
-            return
-        }
-        self.freeBytes = max(freeBytes, 0)
-        if let period = open, now - period.startMilliseconds >= Self.periodMilliseconds {
-            peaks = peaks.suffix(Self.periodCount - 1) + [period.peak]
-            open = nil
-        }
-        open = (open?.startMilliseconds ?? now, max(open?.peak ?? 0, self.freeBytes))
+        public var isInBytes: Bool { self == .memory || self == .disk }
     }
 
-    /// Nil unless the space ends within a day.
-    public var shortage: (bytesPerMinute: Int, leftMilliseconds: Int64)? {
-        guard peaks.count == Self.periodCount, freeBytes < peaks[Self.periodCount - 1],
-            let loss = zip(peaks, peaks.dropFirst()).map(-).min(), loss > 0
-        else { return nil }
-        let left = Double(freeBytes) / Double(loss) * Double(Self.periodMilliseconds)
-        return left < 86_400_000 ? (loss / Int(Self.periodMilliseconds / 60_000), Int64(left)) : nil
+    public struct Shortage: Sendable {
+        public let lossPerMinute: Int
+        public let leftMilliseconds: Int64
     }
+
+    private struct Series {
+        let periodMilliseconds: Int64
+        /// A trend of these periods says nothing about a later time.
+        let horizonMilliseconds: Int64
+        /// The most that was free in each period, oldest first. The last one is unfinished.
+        var periods: [(startMilliseconds: Int64, peak: Int)] = []
+
+        static let finishedCount = 4
+
+        mutating func note(_ free: Int, _ now: Int64) {
+            guard let open = periods.last, now - open.startMilliseconds < periodMilliseconds else {
+                periods = periods.suffix(Self.finishedCount) + [(now, free)]
+                return
+            }
+            periods[periods.count - 1].peak = max(open.peak, free)
+        }
+
+        func shortage(free: Int) -> Shortage? {
+            let finished = periods.dropLast()
+            guard finished.count == Self.finishedCount, 1..<max(finished[finished.count - 1].peak, 1) ~= free else {
+                return nil
+            }
+            let rates = zip(finished, finished.dropFirst()).map {
+                Double($0.peak - $1.peak) / Double($1.startMilliseconds - $0.startMilliseconds)
+            }
+            guard let rate = rates.min(), rate > 0, case let left = Double(free) / rate,
+                left < Double(horizonMilliseconds)
+            else { return nil }
+            return Shortage(
+                lossPerMinute: Int(min(rate * 60_000, 1e18).rounded()), leftMilliseconds: Int64(left.rounded()))
+        }
+    }
+
+    private var series: [Series]
+    private var free = 0
+
+    /// Applications load data for minutes, but open their connections within seconds.
+    public init(of resource: Resource) {
+        series = [
+            Series(periodMilliseconds: 3000, horizonMilliseconds: resource.isInBytes ? 300_000 : 3_600_000),
+            Series(periodMilliseconds: 30_000, horizonMilliseconds: 3 * 3_600_000),
+            Series(periodMilliseconds: 240_000, horizonMilliseconds: 86_400_000),
+        ]
+    }
+
+    /// Nil: the resource cannot run out, or its use says nothing at the moment.
+    public mutating func note(free: Int?, nowMilliseconds now: Int64) {
+        self.free = max(free ?? 0, 0)
+        for index in series.indices {
+            if free == nil { series[index].periods = [] } else { series[index].note(self.free, now) }
+        }
+    }
+
+    public var shortage: Shortage? { series.lazy.compactMap { $0.shortage(free: free) }.first }
 }

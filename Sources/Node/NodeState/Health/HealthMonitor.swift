@@ -12,7 +12,10 @@ public final class HealthMonitor: Sendable {
     }
 
     public let activity = Guarded(RecentActivity())
-    public let forecasts = Guarded((memory: Forecast(), disk: Forecast()))
+    public let forecasts = Guarded(Forecast.Resource.allCases.map { (resource: $0, forecast: Forecast(of: $0)) })
+    public let idleGroups = IdleGroups()
+    /// Why the process could not start with its present files, by the kind of file.
+    public let startObstacles = Guarded<[String: String]>([:])
     public let history = Guarded(FindingHistory())
     public let bigKeys = BigKeys()
     public let conflicts = ConflictLog()

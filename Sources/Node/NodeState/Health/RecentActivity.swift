@@ -24,7 +24,7 @@ public struct RecentActivity: Sendable {
     public enum Counter: CaseIterable, Sendable {
         case commands, forwardedRequests, connections, loopCPUMicroseconds, writesWithoutMemory, uncertainWrites
         case forks, supersededContacts, framesAhead, divergedKeys, clusterConflicts, blockingLoadMicroseconds
-        case hits, misses, evictions
+        case hits, misses, evictions, commandTicks, clientBytes
     }
 
     public struct Period: Sendable {
@@ -43,6 +43,10 @@ public struct RecentActivity: Sendable {
         /// The reason is the user.
         public var failedLogins = FrequentValues<ConnectionFailure>()
         public var droppedClients = FrequentValues<ConnectionFailure>()
+        public fileprivate(set) var samples: [LoadSample] = []
+        /// The periods that lasted much longer than their second, and by how much.
+        public fileprivate(set) var lateCount = 0
+        public fileprivate(set) var lateMilliseconds: Int64 = 0
 
         public subscript(counter: Counter) -> Int { Int(clamping: counts[counter] ?? 0) }
 
@@ -53,6 +57,9 @@ public struct RecentActivity: Sendable {
             waits.add(other.waits)
             longWaits.merge(other.longWaits)
             slowPeriodCount += other.slowPeriodCount
+            samples += other.samples
+            lateCount += other.lateCount
+            lateMilliseconds += other.lateMilliseconds
             failedLogins.merge(other.failedLogins)
             droppedClients.merge(other.droppedClients)
             failures.merge(other.failures)
@@ -61,15 +68,66 @@ public struct RecentActivity: Sendable {
         }
     }
 
+    /// The median rates of ten seconds, which a short burst does not change. All are per second.
+    public struct Level: Sendable {
+        public let requests: Double
+        public let ticks: Double
+        public let bytes: Double
+        public let errors: Double
+        public let hits: Double
+        public let misses: Double
+        public let busiestClient: ClientOrigin?
+
+        fileprivate init<Source>(of sources: [Source], busiestClient: ClientOrigin?, _ rates: (Source) -> [Double]) {
+            let all = sources.map(rates)
+            let medians = (0..<6).map { place in all.map { $0[place] }.sorted()[all.count / 2] }
+            requests = medians[0]
+            ticks = medians[1]
+            bytes = medians[2]
+            errors = medians[3]
+            hits = medians[4]
+            misses = medians[5]
+            self.busiestClient = busiestClient
+        }
+    }
+
     public var open = Period()
+    /// Those of the last ten minutes, oldest first.
+    private var levels: [Level] = []
+    private var closedCount = 0
     /// Oldest first.
     private var closed: [Period] = []
     private var start:
         (milliseconds: Int64, totals: [Counter: UInt64], latency: LoopStatistics.Row, waits: LoopStatistics.Row)?
 
     private static let periodsMax = 10
+    private static let levelsMax = 60
+    private static let samplesPerPeriodMax = 512
 
     public var sum: Period { closed.reduce(into: open) { $0.add($1) } }
+
+    public mutating func add(_ sample: LoadSample) {
+        if open.samples.count < Self.samplesPerPeriodMax { open.samples.append(sample) }
+    }
+
+    /// The present load, and the usual one before the last minute. A younger node compares with its first seconds.
+    public var change: (usual: Level, present: Level)? {
+        guard levels.count >= 2 else { return nil }
+        let earlier = Array(levels.prefix(max(levels.count - 6, min(levels.count - 1, 3))))
+        let usual = Level(of: earlier, busiestClient: earlier.last { $0.busiestClient != nil }?.busiestClient) {
+            [$0.requests, $0.ticks, $0.bytes, $0.errors, $0.hits, $0.misses]
+        }
+        return (usual, level)
+    }
+
+    private var level: Level {
+        Level(of: closed, busiestClient: closed.flatMap(\.samples).largest(.requests, by: \.client)) { period in
+            [
+                period[.commands] &+ period[.forwardedRequests], period[.commandTicks], period[.clientBytes],
+                period.failures.total, period[.hits], period[.misses],
+            ].map { Double($0) * 1000 / Double(max(period.milliseconds, 1)) }
+        }
+    }
 
     /// Call once a second, with the counts since the node started.
     public mutating func closePeriod(
@@ -81,7 +139,13 @@ public struct RecentActivity: Sendable {
         open.latency = latency.growth(since: start.latency)
         open.waits = waits.growth(since: start.waits)
         open.slowPeriodCount = open.longWaits.total > open.waits.calls / 100 ? 1 : 0
+        if open.milliseconds >= 1800 {
+            open.lateCount = 1
+            open.lateMilliseconds = open.milliseconds - 1000
+        }
         closed = closed.suffix(Self.periodsMax - 1) + [exchange(&open, with: Period())]
+        closedCount += 1
+        if closedCount.isMultiple(of: Self.periodsMax) { levels = levels.suffix(Self.levelsMax - 1) + [level] }
     }
 }
 

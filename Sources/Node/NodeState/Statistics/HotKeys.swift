@@ -6,7 +6,7 @@ import A2Keyspace
 public struct SamplePace {
     private var commandsLeft = 1
     /// The number of commands that the next sample represents.
-    private var weight = 1
+    public private(set) var weight = 1
     private var gapMax = 1
     private var samplesInTick = 0
     /// Gaps are random, because a fixed gap would always hit the same command of a periodic workload.
@@ -30,11 +30,16 @@ public struct SamplePace {
         return (weight, Int(random.next() >> 1))
     }
 
+    public mutating func sampleNext() {
+        weight = 1
+        commandsLeft = 1
+    }
+
     /// Called ten times a second.
     public mutating func tick() {
         if samplesInTick < Self.samplesPerTickMax / 4, gapMax > 1 {
             gapMax /= 2
-            drawGap()
+            if commandsLeft > 1 { drawGap() }
         }
         samplesInTick = 0
     }

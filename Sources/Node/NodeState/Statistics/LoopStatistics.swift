@@ -19,9 +19,11 @@ public final class LoopStatistics: Sendable {
     /// The counters' values at the last reset.
     private let baseline = LoopCounts()
 
-    /// Client libraries expect these errors, as do the users of locks and budgets. LOADING has a finding of its own.
-    private static let routineCodes = ["MOVED", "ASK", "NOSCRIPT", "BUSYGROUP", "VERMISMATCH", "EXHAUSTED", "LOADING"]
-        .map { Array($0.utf8) }
+    /// Client libraries expect these errors, as do the users of locks and budgets. The last two have findings of their own.
+    private static let routineCodes = [
+        "MOVED", "ASK", "NOSCRIPT", "BUSYGROUP", "VERMISMATCH", "EXHAUSTED", "LOADING", "WRONGPASS",
+    ]
+    .map { Array($0.utf8) }
 
     public static let histogramBuckets = 44
     private static let wordsPerRow = 4 + histogramBuckets
@@ -83,6 +85,8 @@ public final class LoopStatistics: Sendable {
         guard command?.pointee.flags.contains(.ofApplications) != false, !Self.routineCodes.contains(code) else {
             return
         }
+        // Libraries try the subcommands of newer servers on each new connection, and ignore the error.
+        if command?.pointee.flags.contains(.managesClients) == true, code.elementsEqual("ERR".utf8) { return }
         // The node refuses a health check on purpose, and has a finding for the cause.
         if command?.pointee.flags.contains(.checksHealth) == true,
             ["MISCONF", "READONLY"].contains(where: { code.elementsEqual($0.utf8) })

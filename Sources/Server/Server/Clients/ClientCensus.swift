@@ -8,7 +8,10 @@ import Synchronization
 struct ClientCensus {
     private var nextSlot = 0
     private var bytes = 0
-    private var hosts = FrequentValues<[UInt8]>()
+    private var origins = FrequentValues<ClientOrigin>()
+    private var clientCount = 0
+    /// When the loop last had more clients than at the tick before.
+    private var growthMilliseconds = Int64.min / 2
     private var oldestWait: OldestWait?
     private var stuckReader: StuckReader?
     private var inputBytesMax = 0
@@ -21,19 +24,26 @@ struct ClientCensus {
 
     /// Measures the next connections, and publishes the counters at the end of a round. Idle ones give their buffers back.
     mutating func step(
-        _ connections: ConnectionTable, _ counters: LoopCounters, _ waits: WaitMeter, countsHosts: Bool,
-        idleBeforeMilliseconds: Int64
+        _ connections: ConnectionTable, _ counters: LoopCounters, _ waits: WaitMeter, isCrowded: Bool,
+        nowMilliseconds now: Int64
     ) {
+        if case let count = counters.clients.load(ordering: .relaxed), exchange(&clientCount, with: count) < count {
+            growthMilliseconds = now
+        }
         let end = min(nextSlot + connections.slots.count / Self.ticksPerRound + 1, connections.slots.count)
         while nextSlot < end {
             if let connection = connections[nextSlot] {
-                if connection.pointee.lastActiveMilliseconds < idleBeforeMilliseconds {
+                if connection.pointee.lastActiveMilliseconds < now - 2000 {
                     connection.pointee.query.shrink(to: 16)
                 }
                 bytes += connection.pointee.memoryBytes
                 if let wait = waits.wait(of: connection) { oldestWait = wait.merged(with: oldestWait) }
                 if connection.pointee.unreadSinceMilliseconds != 0 { noteStuck(connection) }
-                if countsHosts { hosts.add(Array(connection.session.pointee.host)) }
+                // A connection that is not leaked is usually closed at once, or is as old as its application.
+                let isYoung = 2000..<60_000 ~= now - connection.pointee.createdMilliseconds
+                if isCrowded || isYoung && now - growthMilliseconds < 60_000 {
+                    origins.add(ClientOrigin(connection.session.pointee))
+                }
                 inputBytesMax = max(inputBytesMax, connection.pointee.query.capacity)
                 outputBytesMax = max(outputBytesMax, connection.reply.pointee.outputBytes)
             }
@@ -43,8 +53,8 @@ struct ClientCensus {
         counters.clientBytes.store(bytes, ordering: .relaxed)
         counters.inputBufferBytesMax.store(max(inputBytesMax, lastInputBytesMax), ordering: .relaxed)
         counters.outputBufferBytesMax.store(max(outputBytesMax, lastOutputBytesMax), ordering: .relaxed)
-        let counted = exchange(&hosts, with: FrequentValues())
-        counters.clientHosts.withLock { $0 = counted }
+        let counted = exchange(&origins, with: FrequentValues())
+        counters.clientOrigins.withLock { $0 = counted }
         let oldest = oldestWait.take()
         counters.oldestWait.withLock { $0 = oldest }
         let stuck = stuckReader.take()

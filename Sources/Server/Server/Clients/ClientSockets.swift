@@ -155,7 +155,7 @@ final class ClientSockets {
         reviewReservedPlaces()
         warnings.tick(nowMilliseconds: now)
         let isCrowded = shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax - limits.clientsMax / 10
-        census.step(connections, counters, scheduler.waits, countsHosts: isCrowded, idleBeforeMilliseconds: now - 2000)
+        census.step(connections, counters, scheduler.waits, isCrowded: isCrowded, nowMilliseconds: now)
     }
 
     private func sizeBuffers() {

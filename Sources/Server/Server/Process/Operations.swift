@@ -27,6 +27,8 @@ final class Operations {
     private var nextBeatMilliseconds: Int64
     private var nextHealthCheckMilliseconds: Int64 = 0
     private var nextCertificateLookMilliseconds: Int64 = 0
+    private var nextConfigurationCheckMilliseconds: Int64 = 0
+    private var checkedContents: [[UInt8]?] = []
     private var announcedStatus = ""
     private var clusterSettings = ClusterSettings()
     private var backupThread: Thread?
@@ -79,6 +81,7 @@ final class Operations {
             crashes.age(on: shared.node)
             if quarantine.announceAdopted() { shared.log?.snapshots.ask() }
             quarantine.keep()
+            checkConfiguration(nowMilliseconds: now)
             shared.node.sampleHealth(unixMilliseconds: SystemClock.wallMilliseconds)
         }
         guard notify.isSupervised else { return nextHealthCheckMilliseconds }
@@ -170,6 +173,30 @@ final class Operations {
         }
     }
 
+    /// Reads the files as the next start would. A pipe can be read only once.
+    private func checkConfiguration(nowMilliseconds now: Int64) {
+        guard now >= nextConfigurationCheckMilliseconds else { return }
+        nextConfigurationCheckMilliseconds = now + 5000
+        let paths = [launch.configurationPath ?? "", loaded.text(.passwordFile)].filter { !$0.isEmpty }
+        guard !paths.isEmpty,
+            !paths.contains(where: { ["/dev/", "/proc/"].contains(where: $0.hasPrefix) || Files.isPipe($0) }),
+            MachineFacts.descriptorShortage == nil
+        else { return }
+        let contents = paths.map { try? Files.read($0) }
+        // The cure may be in a file that the configuration only names.
+        let hasFailed = shared.node.health.startObstacles.withLock { $0["configuration"] != nil }
+        guard exchange(&checkedContents, with: contents) != contents || hasFailed else { return }
+        var failure: String?
+        do {
+            let fresh = try launch.reloaded()
+            _ = try fresh.password()
+            _ = try fresh.checkMemory()
+            try fresh.checkEntrances()
+            _ = try fresh.peerOptions()
+        } catch { failure = "\(error)" }
+        shared.node.health.startObstacles.withLock { [failure] in $0["configuration"] = failure }
+    }
+
     private func logReload(_ changed: [Option]) {
         let running = shared.node.settings
         let waiting = OptionTable.rows.filter {
@@ -224,7 +251,8 @@ final class Operations {
         guard shared.limits.tlsPort != 0 else { return nil }
         let now = SystemClock.monotonicMilliseconds
         if now >= nextCertificateLookMilliseconds {
-            shared.certificates.look(shared.node.settings)
+            let failure = shared.certificates.look(shared.node.settings)
+            shared.node.health.startObstacles.withLock { $0["certificate"] = failure }
             nextCertificateLookMilliseconds = now + CertificateWatch.intervalMilliseconds
         }
         return nextCertificateLookMilliseconds

@@ -39,6 +39,8 @@ extension ProcessInterface {
             readings.peerPort = peerPort
             readings.freePageBytes = memory.freeBytes
             readings.certificate = box.certificate.map { ($0.fingerprint, $0.secondsLeft, $0.lifetimeSeconds) }
+            readings.issuer = box.shared?.certificates.earliestIssuer
+            readings.monitorCount = box.shared?.monitorCount.load(ordering: .relaxed) ?? 0
             readings.hasStalledLoop = box.shared?.allLoopsTurn == false
             readings.peerInputBytes = box.peers?.inputBytes.load(ordering: .relaxed) ?? 0
             readings.peerOutputBytes = box.peers?.outputBytes.load(ordering: .relaxed) ?? 0
@@ -108,6 +110,13 @@ extension ProcessInterface {
         simulateDisk = { SimulatedFaults.setDisk(isFull: $0) }
         hangDisk = { SystemDisk.hangEndMilliseconds.store(SystemClock.monotonicMilliseconds + $0, ordering: .relaxed) }
         descriptorShortage = { MachineFacts.descriptorShortage }
+        freeDescriptorCount = {
+            // The kernel hands out the lowest free descriptor, so all below it are in use.
+            guard case let limit = MachineFacts.descriptorLimit, limit < .max, let lowest = try? WakeUp() else {
+                return nil
+            }
+            return limit - Int(lowest.descriptor)
+        }
         secretBytes = { Entropy.bytes($0) }
         readFile = { (path) throws(ValueError) in
             do throws(SystemError) { return try Files.read(path) } catch { throw ValueError(error.description) }
@@ -193,7 +202,7 @@ extension ProcessReadings {
             clientBytes += loop.clientBytes.load(ordering: .relaxed)
             oldestWait = loop.oldestWait.withLock { $0 }?.merged(with: oldestWait) ?? oldestWait
             stuckReader = loop.stuckReader.withLock { $0 }?.older(stuckReader) ?? stuckReader
-            clientHosts.merge(loop.clientHosts.withLock { $0 })
+            clientOrigins.merge(loop.clientOrigins.withLock { $0 })
             loopCPUMicroseconds += loop.userCPUMicroseconds.load(ordering: .relaxed)
             loopCPUMicroseconds += loop.systemCPUMicroseconds.load(ordering: .relaxed)
             loopTurns &+= loop.turns.load(ordering: .relaxed)

@@ -198,7 +198,7 @@ final class LoopCounters: Sendable {
     let userCPUMicroseconds = Atomic<Int64>(0)
     let systemCPUMicroseconds = Atomic<Int64>(0)
     let clientBytes = Atomic<Int>(0)
-    let clientHosts = Guarded(FrequentValues<[UInt8]>())
+    let clientOrigins = Guarded(FrequentValues<ClientOrigin>())
     let oldestWait = Guarded<OldestWait?>(nil)
     let stuckReader = Guarded<StuckReader?>(nil)
     let turns = Atomic<UInt64>(0)

@@ -1,5 +1,6 @@
 /// The TLS context for new clients, replaced when its files change. Connections keep the context that they began with.
 import A2Base
+import A2NodeState
 import A2OS
 import A2Options
 import A2TLS
@@ -18,6 +19,7 @@ final class CertificateWatch: Sendable {
 
     private let current = Guarded<TLSContext?>(nil)
     private let memory = Guarded(Memory())
+    private let issuer = Guarded<(name: String, endUnixSeconds: Int, lifetimeSeconds: Int)?>(nil)
     private let logger: Logger
 
     static let intervalMilliseconds: Int64 = 10_000
@@ -27,18 +29,30 @@ final class CertificateWatch: Sendable {
     /// Nil where there is no TLS port.
     var context: TLSContext? { current.withLock { $0 } }
 
-    /// Mismatched files change nothing, because key and certificate are often replaced one after the other.
-    func look(_ settings: @autoclosure () -> Settings) {
+    /// The authority that expires first in the chain.
+    var earliestIssuer: (name: String, secondsLeft: Int, lifetimeSeconds: Int)? {
+        issuer.withLock { $0 }.map {
+            ($0.name, $0.endUnixSeconds - Int(SystemClock.wallMilliseconds / 1000), $0.lifetimeSeconds)
+        }
+    }
+
+    /// Mismatched files change nothing, because key and certificate are often replaced one after the other. Returns what
+    /// is wrong with the files.
+    @discardableResult
+    func look(_ settings: @autoclosure () -> Settings) -> String? {
         memory.withLock { memory in
             let settings = settings()
-            guard settings.integer(.tlsPort) != 0, let profile = try? TLSProfile(settings) else { return }
+            var failure: String?
+            guard settings.integer(.tlsPort) != 0, let profile = try? TLSProfile(settings) else { return nil }
             let files = [profile.certificateFile, profile.keyFile, profile.authorityFile]
             let source = Source(profile: profile, digests: files.map { try? Files.read($0).withView(SHA256.digest) })
             if source != memory.source {
                 do throws(TLSFailure) {
                     adopt(try TLSContext(serving: settings))
+                    noteChain(of: profile)
                     memory = Memory(source: source)
                 } catch {
+                    failure = error.description
                     logger.error(
                         "the TLS files were not loaded: the previous certificate remains in use; fix the files, and they are reloaded automatically",
                         ["reason": .text(error.description)])
@@ -47,14 +61,29 @@ final class CertificateWatch: Sendable {
             guard let left = context?.certificate?.secondsLeft,
                 let days = [0, 1, 7, 30].first(where: { left <= $0 * 86_400 }),
                 days < memory.warnedDays
-            else { return }
+            else { return failure }
             memory.warnedDays = days
             logger.warning(
                 days == 0
                     ? "the TLS certificate has expired: clients that verify it cannot connect; replace the file, no restart is needed"
                     : "the TLS certificate expires soon: replace the file before then, no restart is needed",
                 ["file": .text(profile.certificateFile), "hours-left": .number(left / 3600)])
+            return failure
         }
+    }
+
+    /// The root counts if the node knows it. A bundle has many other roots, some of which have expired.
+    private func noteChain(of profile: TLSProfile) {
+        func certificates(in path: String) -> [Certificate] {
+            (try? Certificate.all(inPEM: String(decoding: Files.read(path), as: UTF8.self))) ?? []
+        }
+        let sent = certificates(in: profile.certificateFile)
+        let roots = certificates(in: profile.authorityFile).filter { sent.last?.isIssued(by: $0) == true }
+        let root = roots.max { $0.secondsLeft < $1.secondsLeft }
+        let earliest = (sent.dropFirst() + [root].compactMap(\.self)).min { $0.secondsLeft < $1.secondsLeft }
+        let now = Int(SystemClock.wallMilliseconds / 1000)
+        let noted = earliest.map { (($0.commonName ?? []).text, now + $0.secondsLeft, $0.lifetimeSeconds) }
+        issuer.withLock { $0 = noted }
     }
 
     private func adopt(_ context: TLSContext) {

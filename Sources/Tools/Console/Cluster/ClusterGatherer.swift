@@ -125,10 +125,12 @@ final class ClusterGatherer {
     private func askForReading(_ places: [Int]) {
         for place in places {
             let requests = ["INFO"] + members[place].peerRequests
-            members[place].link.ask(
+            let member = members[place]
+            let hasStandIn =
+                !member.isNamed && !member.isRelayed && members.contains { $0.canRelay(to: member.reading.id) }
+            member.link.ask(
                 requests.map { request($0) },
-                connectMilliseconds: members[place].isNamed || members[place].isRelayed
-                    ? limits.connectMilliseconds : limits.peerConnectMilliseconds ?? limits.connectMilliseconds,
+                connectMilliseconds: (hasStandIn ? limits.peerConnectMilliseconds : nil) ?? limits.connectMilliseconds,
                 silenceMilliseconds: limits.silenceMilliseconds, now: SystemClock.monotonicMilliseconds)
         }
     }
@@ -308,9 +310,10 @@ final class ClusterGatherer {
 
     /// Whether the node does not answer, and no node that answers counts it as a member.
     private func hasLeft(_ member: GatheredNode) -> Bool {
-        guard !member.isNamed, member.reading.condition.isSilent, member.reading.id != nil else { return false }
-        return members.contains(where: \.reading.isAnswering)
-            && !reports(ofSilent: member).contains(where: \.peer.isPresent)
+        let isCounted = members.contains { $0.reading.peers.contains { $0.id == member.reading.id && $0.isPresent } }
+        member.wasCounted = member.wasCounted || isCounted
+        return !isCounted && (member.wasCounted || !member.isNamed) && member.reading.condition.isSilent
+            && member.reading.id != nil && members.contains(where: \.reading.isAnswering)
     }
 
     /// Identifies a node that has never answered from its peers' reports.
@@ -339,6 +342,20 @@ final class ClusterGatherer {
             }
             return rank(left.element.reading, left.offset) < rank(right.element.reading, right.offset)
         }.map(\.element)
+    }
+
+    /// Also asks these addresses, for a named node that is down and cannot name its peers.
+    func guess(_ endpoints: [Endpoint]) {
+        for endpoint in endpoints where member(at: endpoint) == nil {
+            let link = ClusterLink(NodeRoute(endpoint: endpoint))
+            defer { link.close() }
+            link.ask(
+                [request("PING")], connectMilliseconds: limits.connectMilliseconds,
+                silenceMilliseconds: limits.silenceMilliseconds, now: SystemClock.monotonicMilliseconds)
+            ClusterPoll.wait(for: [link], isStopped: isStopped)
+            guard case .replies = link.outcome else { continue }
+            return members.append(GatheredNode(link.route))
+        }
     }
 
     /// The connection to a node, for requests that do not fit `ask`.

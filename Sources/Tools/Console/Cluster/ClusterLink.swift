@@ -39,6 +39,8 @@ final class ClusterLink {
     static let clientName = "a2-console-views"
     /// The failure of a request that the user has interrupted.
     static let cancelled = "given up"
+    /// Part of the failure of a node that has accepted the connection.
+    static let noAnswer = "no answer within"
 
     /// The views' connections of this process by address, so that they do not count themselves as clients.
     private static let openCounts = Guarded<[String: Int]>([:])
@@ -206,8 +208,8 @@ final class ClusterLink {
         let limit = ViewNumber.duration(milliseconds: phase == .ready ? silenceMilliseconds : connectMilliseconds)
         return switch phase {
         case .connecting: "no connection within \(limit)"
-        case .greeting, .authenticating: "connected, but no answer within \(limit)"
-        case .ready: "no answer within \(limit)"
+        case .greeting, .authenticating: "connected, but \(Self.noAnswer) \(limit)"
+        case .ready: "\(Self.noAnswer) \(limit)"
         }
     }
 

@@ -92,6 +92,8 @@ public struct NodeReading: Equatable {
 
     /// Why the node does not answer; nil if it does.
     public var silence: String? { if case .silent(let reason) = condition { reason } else { nil } }
+    /// Its machine accepts connections, so its process exists.
+    var isUnresponsive: Bool { silence?.contains(ClusterLink.noAnswer) == true }
     /// The node answers at its client address.
     public var isDirect: Bool { !condition.isSilent && relay == nil }
 
@@ -202,6 +204,11 @@ public struct ClusterReading: Equatable {
     var findings: [Finding] {
         health.findings.map { finding in
             var finding = finding
+            if finding.code == .nodeUnreachable,
+                nodes.contains(where: { $0.label == finding.subject && $0.isUnresponsive })
+            {
+                finding.nextStep = Self.unresponsiveAdvice
+            }
             for name in Self.connectingCommands where finding.remedy.command?.hasPrefix("a2 " + name) == true {
                 finding.nextStep.replace(": a2 " + name, with: ": a2 " + name + connectionFlags, maxReplacements: 1)
             }
@@ -209,10 +216,21 @@ public struct ClusterReading: Equatable {
         }
     }
 
-    /// A node that does not answer may still send its findings through its peers.
+    static let unresponsiveAdvice =
+        "its process accepts connections, so do not replace the node: check whether it is stopped, swapping or short of CPU"
+
+    /// "eu: the hit rate fell from 98% to 12%, mostly by GET for one prefix: page:*".
+    var loadRemarks: [String] {
+        health.remarks.map { "\($0.place): \($0.evidence)" + ($0.key.map { ": " + ViewText.key($0) } ?? "") }
+    }
+
+    /// A node that this tool cannot ask may still send its findings through its peers. They keep its last report for a
+    /// while, so that counts only if they can still reach it.
     var isFullyReported: Bool {
         let reported = Set(health.nodes.map(\.name))
-        return nodes.allSatisfy { !$0.condition.isSilent || reported.contains($0.label) }
+        return nodes.allSatisfy {
+            !$0.condition.isSilent || reported.contains($0.label) && ($0.isOutOfReach || $0.isRefusing)
+        }
     }
 
     var isHealthy: Bool { isFullyReported && cuts.isEmpty && health.isHealthy }

@@ -9,8 +9,10 @@ final class GatheredNode {
     /// The commands for its peers and health, set once its type is known, because a server counts unknown commands as
     /// errors.
     private(set) var peerRequests: [String] = []
-    /// The user named this address, so it stays whatever the peers report.
+    /// The user named this address, so it stays until its peers report that it has left.
     var isNamed = false
+    /// Some node has listed it as a member.
+    var wasCounted = false
     /// If false, `link` has its peer address, which only identifies it.
     var hasClientAddress = true
     /// The node has answered through a peer, and never directly.
@@ -154,7 +156,7 @@ extension NodeReading {
 }
 
 extension Endpoint {
-    fileprivate var isLoopback: Bool {
+    var isLoopback: Bool {
         socketPath != nil || host.hasPrefix("127.") || ["localhost", "::1"].contains(host)
     }
 }

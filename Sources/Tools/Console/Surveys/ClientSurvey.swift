@@ -106,6 +106,19 @@ final class ClientSurvey: Survey {
         return nil
     }
 
+    /// A leak is many idle connections of one application, which no single row shows.
+    private static func largestOrigin(among clients: [ClientReading]) -> String? {
+        let origins = Dictionary(grouping: clients) { client in
+            let host = client["addr"].split(separator: ":", omittingEmptySubsequences: false).dropLast().joined(
+                separator: ":")
+            return host + (client["name"].isEmpty ? "" : " (\(client["name"]))")
+        }
+        guard let (origin, pool) = origins.max(by: { ($0.value.count, $0.key) < ($1.value.count, $1.key) }),
+            pool.count >= 20
+        else { return nil }
+        return "\(pool.count) are from \(origin), and \(pool.count { $0.number("idle") >= 5 }) of those are idle"
+    }
+
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
         let all = reading.paired(with: found).flatMap { node, found in
             found.clients.map { (node: node, client: $0, measure: order.measure($0)) }
@@ -139,6 +152,7 @@ final class ClientSurvey: Survey {
         if !most.isEmpty {
             list.notes.append("waiting: " + most.map { "\($0.value.count) in \($0.key)" }.joined(separator: ", "))
         }
+        if let note = Self.largestOrigin(among: all.map(\.client)) { list.notes.append(note) }
         if order == .rate, all.contains(where: { $0.client["tot-cmds"].isEmpty }) {
             list.notes.append("this version of Redis does not count a client's commands")
         }

@@ -43,6 +43,7 @@ struct ViewStatus: ClusterView {
             hint = [ViewLine("To ask another member with the same login: a2 status \(name) -h HOST -p PORT")]
         }
         return table.lines(style) + [.empty] + verdict.wrapped(style) + findings.flatMap { lines(of: $0, style) }
+            + reading.loadRemarks.map { ViewLine("remark: " + $0) }.wrapped(style)
             + (remarks + hint).wrapped(style)
     }
 
@@ -89,7 +90,7 @@ struct ViewStatus: ClusterView {
             [
                 "cluster": .text(first?.cluster), "cluster_id": .text(first?.clusterID),
                 "healthy": .boolean(reading.isHealthy), "nodes": .list(reading.nodes.map(document)),
-                "findings": .list(findings.map(\.json)),
+                "findings": .list(findings.map(\.json)), "remarks": .list(reading.health.remarks.map(\.json)),
             ])
     }
 

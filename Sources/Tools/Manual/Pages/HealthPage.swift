@@ -12,8 +12,12 @@ enum HealthPage {
         "A critical finding means that clients get errors or wrong answers. A warning means that they are served "
             + "late or with less redundancy, or that this is about to end. With either, the cluster is not healthy. "
             + "A notice is advice, and changes no exit status.",
+        "A remark with the code load-changed says that the load differs sharply from that before the last minute: "
+            + "the requests, the time of commands, the traffic or the errors by a factor of four, or the hit rate by 30 "
+            + "points. It names the command, the client and the key or prefix that contribute most, as estimated from "
+            + "samples. a2 status and a2 top show it, and it changes no exit status.",
         "The reply has the fields healthy, findings and nodes. findings lists each problem once, a cause above its consequences. "
-            + "nodes has the name, region, own findings and load figures of each node, beginning with the one that "
+            + "nodes has the name, region, own findings, load figures and remarks of each node, beginning with the one that "
             + "was asked. A finding has a code, a severity, the nodes that report it, a subject such as a peer or a "
             + "keyspace, since-ms as a Unix time, its evidence, and the next step. shared is 1 if several nodes can "
             + "see the same problem. key is null unless the finding is about a key and the user may read all keys. "
