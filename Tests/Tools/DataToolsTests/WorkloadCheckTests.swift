@@ -32,6 +32,11 @@ import Testing
             ("WATCH stock:1; GET stock:1; MULTI; SET sold:1 1; EXEC", "0:"),
             ("EVALSHA 0 1 limit:1; >GET limit:1; >SET limit:1 2; GET page:1", "0:limit:"),
             ("MULTI; SET limit:1 0 NX; INCR limit:1; EXEC", ""),
+            ("EVALSHA 0 1 slots:1; >ZCARD slots:1; >ZADD slots:1 5 me", "0:slots:"),
+            ("EVALSHA 0 1 lock:1; >PTTL lock:1; >PSETEX lock:1 5 me", "0:lock:"),
+            ("EVALSHA 0 0; >GET app:open; >SET app:winner me", "0:app:"),
+            ("EVALSHA 0 1 limit:1; >PTTL limit:1; >INCR limit:1; >PEXPIRE limit:1 5", ""),
+            ("MULTI; LLEN log:1; RPUSH log:1 x; EXEC", ""),
             ("GETSET a:1 x; HGETDEL b:1 FIELDS 1 f; JSON.SET c:1 $ 1 NX; HSETEX d:1 FIELDS 1 f nx", "0:a: 0:b: 0:c:"),
             ("EVALSHA 0 0; >LPOP jobs:1; >SADD busy x", "0:"),
         ])
@@ -46,6 +51,7 @@ import Testing
         arguments: [
             ("return redis.call('LPOP', KEYS[1])", "queue"), ("redis.pcall( \"set\", KEYS[1], 1, \"NX\")", "lock"),
             ("if redis.call('get', KEYS[1]) then redis.call('decr', KEYS[1]) end", "conditionalUpdate"),
+            ("if redis.call('scard', KEYS[1]) < 3 then redis.call('sadd', KEYS[1], 1) end", "dependentWrite"),
             ("redis.call(ARGV[1], KEYS[1])", "conditionalUpdate"), ("redis.call('incr', KEYS[1])", ""),
             ("redis.call('incr', 'stats:' .. ARGV[1])", "acrossSlots"),
         ])

@@ -146,6 +146,12 @@ public struct ClaimJournal: ~Copyable {
         if intents.last != intent { intents.append(intent) }
     }
 
+    /// A later intent prevails, so this one goes first.
+    fileprivate mutating func addFallback(_ intent: Intent) {
+        isDrafting = true
+        if intents.count < Self.draftedMax, intents.first != intent { intents.insert(intent, at: 0) }
+    }
+
     fileprivate mutating func noteWrite(ofKey hash: UInt64) {
         for index in intents.indices where intents[index].keyHash == hash { intents[index].awaitsWrite = false }
     }
@@ -344,6 +350,12 @@ extension KeyHandle {
             .init(
                 keyHash: claimHash, elementHash: element.map(ClaimJournal.hash(ofElement:)) ?? 0, client: client,
                 kind: kind, scope: scope, awaitsWrite: awaitsWrite))
+    }
+
+    /// Claims the cells that the current frame writes, unless a read of this key gives them a more exact claim.
+    public func claimDependentWrite(by client: UInt64) {
+        partition.pointee.claims.addFallback(
+            .init(keyHash: claimHash, elementHash: 0, client: client, kind: .lost, scope: .cells, awaitsWrite: false))
     }
 
     public func claimWhatWasRead() { if mayBeClaimed { partition.pointee.claims.noteWrite(ofKey: claimHash) } }

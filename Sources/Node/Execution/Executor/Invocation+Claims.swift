@@ -35,15 +35,21 @@ extension Invocation {
         if key.isStandalone { return }
         // The command may run for a blocked client.
         let client = serving?.pointee.waiter.client.client ?? session.id
+        if rule.reads {
+            session.scriptReads?.add(rule, keyHash: key.hash)
+        } else if session.scriptReads?.influencesWrite(ofKeyHash: key.hash) == true {
+            key.claimDependentWrite(by: client)
+        }
         switch rule {
         case .none, .byOption: return
-        case .readsKey: return key.claim(.cells, as: .lost, awaitsWrite: true, by: client)
+        case .readsKey, .readsSize:
+            return key.claim(session.scriptReads == nil ? .cells : .key, as: .lost, awaitsWrite: true, by: client)
         case .readsElements:
             for index in 2..<arguments.count {
                 key.claim(.cells, as: .lost, element: arguments[index], awaitsWrite: true, by: client)
             }
             return
-        case .readsPresence:
+        case .readsPresence, .readsProperty:
             return key.claim(key.exists ? .removals : .key, as: .granted, awaitsWrite: true, by: client)
         case .writes, .removesElements: break
         case .increments:

@@ -156,6 +156,7 @@ extension Executor {
             if isShort { throw .outOfMemory }
         }
         let database = call.session.database
+        call.session.scriptReads = .nothing
         let seed = context.pointee.random.next()
         let start = ticksAtStart
         let (outcome, answer) = withUnsafeMutablePointer(to: &self) { executor in
@@ -167,6 +168,7 @@ extension Executor {
         }
         host.caller = nil
         call.session.database = database
+        call.session.scriptReads = nil
         if outcome == .ended { return }
         if outcome != .replied { statistics.countFailure(call.command.pointee.index) }
         if outcome == .failed { statistics.countError(answer.dropFirst(1), of: call.command, user: call.session.user) }

@@ -74,7 +74,7 @@ private func deadlineRow(
     _ name: StaticString, _ summary: StaticString, since: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: 2, flags: [.readOnly, .fast, .relayable, .ignoresValues], claims: ClaimRule.none,
+        name: name, arity: 2, flags: [.readOnly, .fast, .relayable, .ignoresValues], claims: .readsProperty,
         keys: [.one("RO ACCESS")],
         arguments: "key",
         summary: summary, since: since, group: "generic", handler: handler)

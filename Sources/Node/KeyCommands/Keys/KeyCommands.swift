@@ -58,7 +58,8 @@ let keyCommands: [Command] = [
         conflict: "access times are not replicated", tips: "request_policy:multi_shard response_policy:agg_sum",
         handler: touch),
     Command(
-        name: "TYPE", arity: 2, flags: [.readOnly, .fast, .relayable, .ignoresValues], keys: [.one("RO")],
+        name: "TYPE", arity: 2, flags: [.readOnly, .fast, .relayable, .ignoresValues], claims: .readsProperty,
+        keys: [.one("RO")],
         arguments: "key",
         summary: "Names the data type of a key, or replies none if the key is missing.", since: "1.0.0",
         group: "generic", handler: type),

@@ -11,6 +11,8 @@ public struct WorkloadSummary: Sendable {
         case acrossDatabases
         /// A transaction uses keys, and also manages the server or the connection.
         case mixedTransaction
+        /// A script writes after a read that may or may not be its condition, as in a semaphore.
+        case dependentWrite
 
         /// Nil for a call that claims nothing by itself.
         public init?(_ rule: ClaimRule) {
@@ -18,7 +20,8 @@ public struct WorkloadSummary: Sendable {
             case .createsCells, .createsKey: self = .lock
             case .takes: self = .queue
             case .replaces: self = .conditionalUpdate
-            case .none, .readsKey, .readsElements, .readsPresence, .writes, .removesElements, .increments, .byOption:
+            case .none, .readsKey, .readsSize, .readsElements, .readsPresence, .readsProperty, .writes,
+                .removesElements, .increments, .byOption:
                 return nil
             }
         }
@@ -105,7 +108,8 @@ public struct WorkloadSummary: Sendable {
 
     public var encoded: [UInt8] {
         var bytes = ByteBuffer()
-        for use in uses {
+        // A node of 0.11 stops reading at a kind that it does not know.
+        for use in uses.filter({ $0.kind != .dependentWrite }) + uses.filter({ $0.kind == .dependentWrite }) {
             bytes.append([use.kind.rawValue, UInt8(clamping: use.database)])
             bytes.appendCounted(Array(use.example.utf8))
             bytes.append(words: use.prefixes)

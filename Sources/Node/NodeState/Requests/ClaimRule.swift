@@ -3,15 +3,19 @@
 import A2Base
 
 public enum ClaimRule: Equatable, Sendable {
-    /// The command reads or writes no value, such as TTL and EXPIRE.
+    /// The command reads or writes no value, such as EXPIRE.
     case none
 
-    /// In a script or transaction, a later write of the key claims the cells that it changes.
+    /// A later write of the key claims all of it in a script, and the cells that it changes in a transaction.
     case readsKey
-    /// The same for the elements that follow the key.
+    /// The same for a read that returns no value, such as a count. That is weaker evidence of a conditional update.
+    case readsSize
+    /// A later write claims the elements that follow the key.
     case readsElements
     /// A later write claims a missing key as a whole, and otherwise the cells that it removes.
     case readsPresence
+    /// The same as weaker evidence, for a TTL or a type, which also tell whether the key exists.
+    case readsProperty
 
     /// Claims only the cells that its script or transaction has read.
     case writes
@@ -30,7 +34,8 @@ public enum ClaimRule: Equatable, Sendable {
     /// The options follow the last key and this number of further arguments.
     case byOption(after: Int)
 
-    public var reads: Bool { self == .readsKey || self == .readsElements || self == .readsPresence }
+    public var reads: Bool { readsValue || self == .readsSize || self == .readsProperty }
+    public var readsValue: Bool { self == .readsKey || self == .readsElements || self == .readsPresence }
     public var writes: Bool { self != .none && !reads }
 
     init(implying flags: CommandFlags, keys: [KeySpec]) {
@@ -38,19 +43,37 @@ public enum ClaimRule: Equatable, Sendable {
             self = .none
         } else if flags.contains(.write) {
             self = .writes
+        } else if flags.contains(.readOnly) {
+            self = keys[0].use == .read ? .readsKey : .readsSize
         } else {
-            self = flags.contains(.readOnly) && keys[0].use == .read ? .readsKey : .none
+            self = .none
         }
     }
 
     /// A call with fewer arguments claims nothing outside a script or transaction.
     func argumentCountMin(firstKey: Int) -> Int {
         switch self {
-        case .none, .readsKey, .readsElements, .readsPresence, .writes, .removesElements: .max
+        case .none, .readsKey, .readsSize, .readsElements, .readsPresence, .readsProperty, .writes, .removesElements:
+            .max
         case .increments, .takes, .createsCells, .createsKey, .replaces: 0
         case .byOption(let count): firstKey + count + 2
         }
     }
+}
+
+/// What a running script has read. Its later writes are taken to depend on that, in whichever key they are.
+public enum ScriptReads: Equatable, Sendable {
+    case nothing
+    /// Only whether one key exists. An increment of that key does not depend on the increments of others.
+    case presence(keyHash: UInt64)
+    case values
+
+    public mutating func add(_ rule: ClaimRule, keyHash: UInt64) {
+        let isPresence = rule == .readsPresence || rule == .readsProperty
+        self = isPresence && !influencesWrite(ofKeyHash: keyHash) ? .presence(keyHash: keyHash) : .values
+    }
+
+    public func influencesWrite(ofKeyHash hash: UInt64) -> Bool { self != .nothing && self != .presence(keyHash: hash) }
 }
 
 extension CommandSpec {

@@ -59,6 +59,8 @@ public struct Session: ~Copyable {
     public private(set) var sourcePassword: [UInt8] = []
     /// The hash of the key of the last SET NX. If the client increments that key, it is a counter and not a lock.
     public var createdKeyHash: UInt64 = 0
+    /// Nil outside a script.
+    public var scriptReads: ScriptReads?
     /// Set by REPLCONF, for the SYNC or PSYNC that follows.
     public var syncRequest = SyncRequest()
     /// CLIENT CAPA REDIRECT. It only shows in CLIENT LIST: the option `redirect` decides.

@@ -24,7 +24,7 @@ public struct WorkloadObserver {
         var uses: [WorkloadSummary.Use] = []
         var allKeys = isTransaction ? exchange(&watchedKeys, with: []) : []
         var readKeys: Set<[UInt8]> = []
-        var isScript = false
+        var scriptReads: ScriptReads?
         var splitRule: SpreadRule?
         var managingCommand: String?
         for words in commands {
@@ -35,13 +35,14 @@ public struct WorkloadObserver {
                 else { return }
                 var keys: [[UInt8]] = []
                 command.pointee.forEachKey(arguments) { index, _ in keys.append(words[index]) }
-                if isTransaction, !isScript, command.managesServer {
+                if isTransaction, scriptReads == nil, command.managesServer {
                     managingCommand = command.pointee.fullName
                 }
                 var kind = kind(of: command, arguments, keys: keys, isAlone: commands.count == 1)
                 let rule = command.pointee.claims(in: arguments)
-                if rule.reads { readKeys.formUnion(keys) }
+                if rule.readsValue { readKeys.formUnion(keys) }
                 if rule.writes, !readKeys.isDisjoint(with: keys) { kind = kind ?? .conditionalUpdate }
+                if scriptReads?.addCall(rule, keys: keys) == true { kind = kind ?? .dependentWrite }
                 // A key that is created and then incremented is the counter of a limiter.
                 if rule == .increments { uses.removeAll { $0.kind == .lock && $0.prefixes == keys } }
                 if let scriptText, command.pointee.flags.contains(.runsScript), command.pointee.flags.mayWrite {
@@ -56,8 +57,8 @@ public struct WorkloadObserver {
                     uses.append(
                         WorkloadSummary.Use(kind, database: database, example: words[0].text.uppercased(), keys: keys))
                 }
-                isScript = isScript || command.pointee.flags.contains(.runsScript)
-                if case .split = command.pointee.spread, !isTransaction, !isScript {
+                if command.pointee.flags.contains(.runsScript) { scriptReads = .nothing }
+                if case .split = command.pointee.spread, !isTransaction, scriptReads == nil {
                     splitRule = command.pointee.spread
                 }
             }
@@ -96,6 +97,17 @@ public struct WorkloadObserver {
     }
 }
 
+extension ScriptReads {
+    /// Returns whether the call is a write that may depend on the earlier ones.
+    fileprivate mutating func addCall(_ rule: ClaimRule, keys: [[UInt8]]) -> Bool {
+        let hashes = keys.map { key in key.withView { keyHash($0, seed: 0) } }
+        if rule.reads { for hash in hashes { add(rule, keyHash: hash) } }
+        guard rule.writes, self != .nothing else { return false }
+        // The source does not tell whether the key was missing, and then any write but an increment is a claim.
+        return rule != .increments || hashes.contains(where: influencesWrite)
+    }
+}
+
 /// What the text of a script reveals. It errs on the side of a claim, and so does a script without a text.
 private struct ScriptOutline {
     private(set) var kind: WorkloadSummary.Kind?
@@ -130,7 +142,9 @@ private struct ScriptOutline {
                 literalKeys.append(Array(parts[3]))
             }
         }
-        let isConditional = isOpaque || rules.contains(where: \.reads) && rules.contains(where: \.writes)
+        let isConditional = isOpaque || rules.contains(where: \.readsValue) && rules.contains(where: \.writes)
         kind = rules.lazy.compactMap(WorkloadSummary.Kind.init).first ?? (isConditional ? .conditionalUpdate : nil)
+        var reads = ScriptReads.nothing
+        if kind == nil, rules.contains(where: { reads.addCall($0, keys: [[]]) }) { kind = .dependentWrite }
     }
 }

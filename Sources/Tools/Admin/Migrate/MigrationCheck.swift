@@ -233,8 +233,9 @@ struct MigrationCheck {
             report(obstacle: WorkloadVerdict.Finding(use: use, isSplit: false).text)
         }
         let existing = try StrongChoice(status.list("existing")).keyspaces
-        let verdict = WorkloadVerdict(
-            workload, keyspaces: (existing + strong.keyspaces).outermost, isSpread: target.survey.first.isSpread)
+        let given = (existing + strong.keyspaces).outermost
+        let isSpread = target.survey.first.isSpread
+        let verdict = WorkloadVerdict(workload, keyspaces: given, isSpread: isSpread)
         let proposed = verdict.proposals.filter { !existing.contains($0) }
         let blocking = verdict.findings.filter(isObstacle)
         for finding in blocking.prefix(Self.findingsShownMax) { report(obstacle: finding.text) }
@@ -242,7 +243,8 @@ struct MigrationCheck {
             tool.print("note: \(finding.text)")
         }
         if strong.proposals == .accept {
-            accept(proposed)
+            let proven = WorkloadVerdict(workload, keyspaces: given, isSpread: isSpread, needsProof: true)
+            accept(proposed, isProven: proven.proposals == verdict.proposals)
         } else if !verdict.findings.isEmpty {
             tool.print("strong keys solve this: add " + proposed.map(\.strongOption).joined(separator: " "))
             if strong.proposals == .ask {
@@ -269,11 +271,11 @@ struct MigrationCheck {
     }
 
     /// `--strong auto` takes no decision that costs availability beyond the keys themselves.
-    private mutating func accept(_ proposed: [KeyspaceDefinition]) {
+    private mutating func accept(_ proposed: [KeyspaceDefinition], isProven: Bool) {
         let new = proposed.filter { !strong.keyspaces.contains($0) }
         let options = proposed.map(\.strongOption).joined(separator: " ")
         let databases = new.filter(\.prefix.isEmpty).map { "\($0.database)" }.joined(separator: ", ")
-        var prices: [String] = []
+        var prices = isProven ? [] : ["only you can tell whether the reads of those scripts are conditions"]
         if !databases.isEmpty {
             prices.append(
                 "some keys share no prefix that ends with a colon, so it would take all of database \(databases), "

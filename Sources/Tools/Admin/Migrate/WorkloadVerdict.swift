@@ -19,6 +19,8 @@ struct WorkloadVerdict {
                 case .lock: "is a lock, which two nodes could grant at once"
                 case .queue: "is a queue, whose jobs could run twice"
                 case .conditionalUpdate: "is a conditional update, which could succeed on two nodes at once"
+                case .dependentWrite:
+                    "follows a read in a script: if that is its condition, two nodes could both pass it"
                 case .together, .acrossSlots: "would get CROSSSLOT, because the cluster spreads its data"
                 case .acrossDatabases: "reaches another database, which --db does not allow"
                 case .mixedTransaction: "cannot be forwarded: send that command outside the transaction"
@@ -31,9 +33,9 @@ struct WorkloadVerdict {
     /// With these instead of the given keyspaces, there would be no finding.
     private(set) var proposals: [KeyspaceDefinition]
 
-    init(_ workload: WorkloadSummary, keyspaces: [KeyspaceDefinition], isSpread: Bool) {
+    init(_ workload: WorkloadSummary, keyspaces: [KeyspaceDefinition], isSpread: Bool, needsProof: Bool = false) {
         proposals = keyspaces
-        let uses = workload.uses.filter(\.kind.isAboutKeys)
+        let uses = workload.uses.filter { $0.kind.isAboutKeys && !(needsProof && $0.kind == .dependentWrite) }
         func needsCure(_ use: WorkloadSummary.Use, under keyspaces: [KeyspaceDefinition]) -> Bool {
             let needsStrongKeys = use.kind != .together && (use.kind != .acrossSlots || isSpread)
             return !keyspaces.contains(where: use.isWithin) && (needsStrongKeys || use.isSplit(by: keyspaces))
