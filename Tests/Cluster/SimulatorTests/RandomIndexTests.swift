@@ -93,20 +93,6 @@ import Testing
         #expect(regions.simulation.failures == [], "seed \(seed)")
     }
 
-    @Test("Of two equal definitions with SKIPINITIALSCAN the earlier counts, until the index is dropped")
-    func initialScans() {
-        var regions = Regions(2)
-        let create = "FT.CREATE i SKIPINITIALSCAN SCHEMA n NUMERIC"
-        for (node, line) in [(0, "HSET old n 1"), (0, create), (0, "HSET new n 1"), (1, create)] {
-            regions.run(node, line, later: 1000)
-        }
-        regions.synchronize()
-        for node in 0..<2 { #expect(regions.run(node, "FT.SEARCH i * LIMIT 0 0") == .array([.integer(1)])) }
-        for line in ["FT.DROPINDEX i", create] { regions.run(1, line, later: 1000) }
-        regions.synchronize()
-        for node in 0..<2 { #expect(regions.run(node, "FT.SEARCH i * LIMIT 0 0") == .array([.integer(0)])) }
-    }
-
     @Test("Of two concurrent definitions the later wins, and a drop reaches every member")
     func definitions() {
         var regions = Regions(3)

@@ -23,14 +23,10 @@ import Testing
         #expect(harness.line("FT.CREATE j FILTER @a> SCHEMA a TAG").hasPrefix("-Syntax error"))
     }
 
-    @Test("SKIPINITIALSCAN leaves out a key until it is written again, also after FT.ALTER") func initialScan() {
-        for key in ["old", "renewed"] { _ = harness.line("HSET \(key) t word") }
-        harness.nowMilliseconds += 1
-        #expect(harness.line("FT.CREATE i SKIPINITIALSCAN SCHEMA t TEXT") == "+OK")
-        _ = harness.line("HSET renewed other 1")
-        harness.nowMilliseconds += 1
-        #expect(harness.line("FT.ALTER i SCHEMA ADD g TAG") == "+OK")
-        #expect(harness.hits("word") == ":1 renewed")
+    @Test("SKIPINITIALSCAN is refused, because the nodes could not agree on the keys that it leaves out")
+    func initialScan() {
+        #expect(harness.line("FT.CREATE i SKIPINITIALSCAN SCHEMA t TEXT").contains("SKIPINITIALSCAN in FT.CREATE"))
+        #expect(harness.line("FT._LIST") == "*0")
     }
 
     @Test("The expressions of one row cannot multiply its fields without limit") func rowWork() {

@@ -226,11 +226,6 @@ private struct Reading {
 
     /// Nil for a key that the options of the index exclude.
     func traits(of document: CollectionHandle, in visit: PartitionVisit) -> DocumentRules.Traits? {
-        if let since = index.sinceUnixMilliseconds {
-            var isRecent = false
-            document.forEach { isRecent = isRecent || document.stamp(of: $0).unixMilliseconds >= since }
-            if !isRecent { return nil }
-        }
         guard let rules = index.rules, let values = ruleValues else { return DocumentRules.Traits() }
         return rules.traits(of: document.key.name, PartitionLoader(visit: visit, reading: values))
     }

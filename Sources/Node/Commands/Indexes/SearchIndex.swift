@@ -10,10 +10,8 @@ import A2Search
 public final class SearchIndex: StoredIndex, @unchecked Sendable {
     let schema: Schema
     let rules: DocumentRules?
-    /// The arguments after the name, without SKIPINITIALSCAN: an export has all keys written anew.
+    /// The arguments after the name.
     public let words: [[UInt8]]
-    /// With SKIPINITIALSCAN, only the keys that were written at this time or later are documents. It follows the words.
-    public let sinceUnixMilliseconds: Int64?
     /// One for each field of an index on JSON.
     let paths: [DocumentPath]
     let fingerprint: UInt32
@@ -23,21 +21,13 @@ public final class SearchIndex: StoredIndex, @unchecked Sendable {
     /// Whether these arguments of FT.CREATE differ from its own at most in their spelling and in defaults.
     public func hasSameSchema(as other: [[UInt8]]) -> Bool { words == other || schema == (try? Schema(words: other)) }
 
-    public init(
-        name: [UInt8], words written: [[UInt8]], sinceUnixMilliseconds: Int64? = nil, nowMilliseconds: Int64 = 0
-    )
-        throws(CommandError)
-    {
-        guard written.reduce(name.count, { $0 + $1.count + 1 }) <= Self.bytesMax else {
+    public init(name: [UInt8], words: [[UInt8]]) throws(CommandError) {
+        guard words.reduce(name.count, { $0 + $1.count + 1 }) <= Self.bytesMax else {
             throw .fixed("ERR the definition of an index is larger than 1 MB")
         }
-        let schema = try searching { () throws(SearchError) in try Schema(words: written) }
-        let skipped = Set(schema.initialScanOptions)
-        let words = written.indices.filter { !skipped.contains($0) }.map { written[$0] }
-        self.sinceUnixMilliseconds = skipped.isEmpty ? sinceUnixMilliseconds : nowMilliseconds
+        let schema = try searching { () throws(SearchError) in try Schema(words: words) }
         var bytes = ByteBuffer()
         bytes.append(words: [name] + words)
-        if let since = self.sinceUnixMilliseconds { bytes.append(littleEndian: UInt64(bitPattern: since)) }
         rules = try? DocumentRules(schema)
         self.schema = schema
         self.words = words
@@ -52,19 +42,15 @@ public final class SearchIndex: StoredIndex, @unchecked Sendable {
     }
 
     /// Nil for bytes that no FT.CREATE of this version has written. Those of a known index are not parsed again.
-    /// `earliest` replaces a later time of SKIPINITIALSCAN.
-    static func reading(_ bytes: ByteView, since earliest: Int64? = nil, known: IndexDirectory.Contents) -> SearchIndex?
-    {
+    /// Release 0.11 has appended a time for SKIPINITIALSCAN. Without that option the index would find keys that it has
+    /// left out, so it counts as missing.
+    static func reading(_ bytes: ByteView, known: IndexDirectory.Contents) -> SearchIndex? {
         var reader = ByteReader(bytes)
         let all = reader.words()
-        let since = reader.isAtEnd ? nil : min(Int64(bitPattern: reader.littleEndian(UInt64.self)), earliest ?? .max)
-        guard reader.isValid, let name = all.first else { return nil }
+        guard reader.isValid, reader.isAtEnd, let name = all.first else { return nil }
         let words = Array(all.dropFirst())
-        if let same = known.index(named: name) as? SearchIndex, same.words == words, same.sinceUnixMilliseconds == since
-        {
-            return same
-        }
-        return try? SearchIndex(name: name, words: words, sinceUnixMilliseconds: since)
+        if let same = known.index(named: name) as? SearchIndex, same.words == words { return same }
+        return try? SearchIndex(name: name, words: words)
     }
 
     var documentType: ValueType { schema.keyType == .hash ? .hash : .json }
@@ -114,36 +100,8 @@ public struct StoredIndexes {
         }
     }
 
-    /// Call `publish` afterwards.
-    public func store(_ index: SearchIndex) {
-        removeStarts { $0 == index.name }
-        set(.definition, named: index.name, to: index.bytes)
-        guard let since = index.sinceUnixMilliseconds else { return }
-        var start = ByteBuffer()
-        start.append(littleEndian: UInt64(bitPattern: since))
-        set(.start, named: start.array + index.name, to: [])
-    }
-
-    private var starts: [(field: [UInt8], index: [UInt8], unixMilliseconds: Int64)] {
-        var starts: [(field: [UInt8], index: [UInt8], unixMilliseconds: Int64)] = []
-        hash.peekCollection()?.forEach { field in
-            guard field.name.raw.first == IndexDirectory.FieldKind.start.rawValue else { return }
-            var reader = ByteReader(field.name.dropFirst(1))
-            let time = Int64(bitPattern: reader.littleEndian(UInt64.self))
-            if reader.isValid {
-                starts.append((field.name.dropFirst(1).array, reader.view(reader.remaining).array, time))
-            }
-        }
-        return starts
-    }
-
-    private func removeStarts(where isMeant: ([UInt8]) -> Bool) {
-        for start in starts where isMeant(start.index) { set(.start, named: start.field, to: nil) }
-    }
-
     /// Removes definitions, and their aliases.
     public func remove(where isMeant: ([UInt8]) -> Bool) {
-        removeStarts(where: isMeant)
         let contents = directory.contents
         for index in contents.indexes where isMeant(index.name) { set(.definition, named: index.name, to: nil) }
         let aliases = contents.aliases.filter { isMeant($0.value) }.keys
@@ -154,7 +112,6 @@ public struct StoredIndexes {
     /// Shows the stored definitions to the node's threads.
     func publish() {
         let known = directory.contents
-        let earliest = Dictionary(starts.map { ($0.index, $0.unixMilliseconds) }, uniquingKeysWith: min)
         var contents = IndexDirectory.Contents()
         hash.peekCollection()?.forEach { field in
             let name = Array(field.name.raw.dropFirst())
@@ -166,10 +123,10 @@ public struct StoredIndexes {
                     }
                 case .alias: contents.aliases[name] = value.array
                 case .definition:
-                    if let index = SearchIndex.reading(value, since: earliest[name], known: known), index.name == name {
+                    if let index = SearchIndex.reading(value, known: known), index.name == name {
                         contents.indexes.append(index)
                     }
-                case .start, nil: break
+                case nil: break
                 }
             }
         }

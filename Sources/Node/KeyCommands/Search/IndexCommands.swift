@@ -15,7 +15,7 @@ let indexCommands: [Command] = [
         name: "FT.CREATE", arity: -5, impact: .administers, flags: [defines, .denyOutOfMemory, .createsIndex],
         arguments: """
             index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] [FILTER expression] [LANGUAGE language] \
-            [LANGUAGE_FIELD field] [SCORE score] [SCORE_FIELD field] [PAYLOAD_FIELD field] [SKIPINITIALSCAN] \
+            [LANGUAGE_FIELD field] [SCORE score] [SCORE_FIELD field] [PAYLOAD_FIELD field] \
             [STOPWORDS count [word ...]] SCHEMA field [AS name] <TEXT | TAG | NUMERIC | GEO | VECTOR> [option ...]
             """,
         summary: "Defines a search index for the whole cluster. Each node builds it from the keys that it holds.",
@@ -70,7 +70,7 @@ extension Invocation {
 
     fileprivate func store(_ index: SearchIndex) throws(CommandError) {
         try requireAccess(to: index)
-        storedIndexes.store(index)
+        storedIndexes.set(.definition, named: index.name, to: index.bytes)
         readIndexes()
         reply.ok()
     }
@@ -96,7 +96,7 @@ private func create(_ call: inout Invocation) throws(CommandError) {
         throw .built("ERR the cluster has \(indexCountMax) indexes already")
     }
     try call.store(
-        SearchIndex(name: name, words: call.arguments.dropFirst(2).words, nowMilliseconds: call.nowMilliseconds))
+        SearchIndex(name: name, words: call.arguments.dropFirst(2).words))
 }
 
 @Sendable
@@ -108,7 +108,7 @@ private func alter(_ call: inout Invocation) throws(CommandError) {
         throw .fixed("ERR a2's search supports only FT.ALTER index SCHEMA ADD")
     }
     let words = former.words + call.arguments.dropFirst(4).words
-    try call.store(SearchIndex(name: former.name, words: words, sinceUnixMilliseconds: former.sinceUnixMilliseconds))
+    try call.store(SearchIndex(name: former.name, words: words))
 }
 
 @Sendable

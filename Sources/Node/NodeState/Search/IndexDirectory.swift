@@ -42,15 +42,12 @@ open class StoredCursor: @unchecked Sendable {
 }
 
 public final class IndexDirectory: Sendable {
-    /// The first byte of a field's name in the stored hash.
+    /// The first byte of a field's name in the stored hash. Release 0.11 also wrote 0x73.
     public enum FieldKind: UInt8 {
         case alias = 0x61
         /// The rest of the name is a list of the dictionary and the word, so concurrent additions unite.
         case dictionaryWord = 0x64
         case definition = 0x69
-        /// The rest of the name is the time of an FT.CREATE with SKIPINITIALSCAN, and the name of its index. Of concurrent
-        /// ones the earliest counts, so that no region loses the documents that it has already found.
-        case start = 0x73
     }
 
     public struct Contents: Sendable {

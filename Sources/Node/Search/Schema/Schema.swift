@@ -21,8 +21,6 @@ public struct Schema: Equatable, Sendable {
     public internal(set) var languageField: [UInt8]?
     public internal(set) var scoreField: [UInt8]?
     public internal(set) var payloadField: [UInt8]?
-    /// The positions of SKIPINITIALSCAN among the words of the definition.
-    public internal(set) var initialScanOptions: [Int] = []
     var stopWords = StopWords.standard
 
     static var fieldCountMax: Int { 1024 }

@@ -2,7 +2,9 @@
 import A2Base
 
 extension Schema {
-    private static let declinedOptions: Set<String> = ["TEMPORARY", "NOFIELDS", "NOFREQS", "INDEXALL"]
+    private static let declinedOptions: Set<String> = [
+        "TEMPORARY", "NOFIELDS", "NOFREQS", "INDEXALL", "SKIPINITIALSCAN",
+    ]
 
     /// `words` follow the name of the index.
     public init(words: [[UInt8]]) throws(SearchError) {
@@ -49,7 +51,6 @@ extension Schema {
         case "LANGUAGE_FIELD": languageField = try reader.word(for: "LANGUAGE_FIELD")
         case "SCORE_FIELD": scoreField = try reader.word(for: "SCORE_FIELD")
         case "PAYLOAD_FIELD": payloadField = try reader.word(for: "PAYLOAD_FIELD")
-        case "SKIPINITIALSCAN": initialScanOptions.append(reader.position - 1)
         // Every index allows many text fields, and none keeps the offsets for highlighting.
         case "MAXTEXTFIELDS", "NOHL", "NOOFFSETS": break
         case let keyword where Self.declinedOptions.contains(keyword): throw .declined("\(keyword) in FT.CREATE")
