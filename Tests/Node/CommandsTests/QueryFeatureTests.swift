@@ -149,6 +149,13 @@ import Testing
         #expect(check("carp TERMS EXCLUDE d") == "" && check("carx DISTANCE 5").hasPrefix("-bad distance"))
         #expect(harness("FT.DICTADD", "d", "a", String(repeating: "b", count: 257)).hasPrefix("-ERR all dictionaries"))
         #expect(harness.line("FT.DICTDEL d carp cart a") == ":2" && harness.line("FT.DICTDUMP d") == "*0")
+        _ = harness.line("FT.DICTADD d word")
+        _ = harness.line("FT.CREATE own PREFIX 1 own: SCHEMA t TEXT")
+        _ = harness.line("ACL SETUSER u on nopass +@all ~own:*")
+        #expect(harness.line("AUTH u x") == "+OK" && harness.line("FT.DICTADD own:d word") == ":1")
+        for line in ["FT.DICTADD d x", "FT.DICTDEL d word", "FT.DICTDUMP d", "FT.SPELLCHECK own wort TERMS INCLUDE d"] {
+            #expect(harness.line(line).hasPrefix("-NOPERM"), "\(line)")
+        }
     }
 
     @Test("FT.MGET and FT.DEL reach only the documents of the index") func documents() {

@@ -67,7 +67,7 @@ class IndexTask {
         case .census: CensusTask(index, setting)
         case .drop: try DropTask(arguments, index, setting)
         case .tagValues: try TagValuesTask(field: arguments[2], index, setting)
-        case .spelling: try SpellingTask(arguments, index, setting)
+        case .spelling: try SpellingTask(command, arguments: arguments, session: session, index, setting)
         case .query(let aggregates):
             try QueryTask(arguments, aggregates: aggregates, user: session.user.name, index, setting)
         }

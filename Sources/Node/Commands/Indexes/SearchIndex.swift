@@ -72,6 +72,17 @@ public final class SearchIndex: StoredIndex, @unchecked Sendable {
     }
 }
 
+extension Session {
+    /// The key patterns of a user apply to the names of dictionaries too.
+    public func requireAccess(toDictionary name: ByteView, _ command: Command.Reference, _ arguments: Arguments)
+        throws(CommandError)
+    {
+        let use: KeyUse = command.pointee.flags.mayWrite ? .both : .read
+        if access?.allows(command, arguments, name: name, use) ?? true { return }
+        throw .quoting("NOPERM No permissions to access the dictionary '", name, "'")
+    }
+}
+
 /// Turns an error of the module Search into a reply.
 func searching<Result>(_ body: () throws(SearchError) -> Result) throws(CommandError) -> Result {
     do { return try body() } catch { throw .built(error.text) }

@@ -18,7 +18,10 @@ final class SpellingTask: IndexTask {
     /// One for each word that `prepareReply` has seen; nil for a correct one.
     private var suggestions: [[Suggestion]?] = []
 
-    init(_ arguments: Arguments, _ index: SearchIndex, _ setting: Setting) throws(CommandError) {
+    init(
+        _ command: Command.Reference, arguments: Arguments, session: borrowing Session, _ index: SearchIndex,
+        _ setting: Setting
+    ) throws(CommandError) {
         let words = (setting.isPart ? [] : setting.node.queryDefaults) + arguments.dropFirst(3).words
         check = try searching { () throws(SearchError) in
             try SpellCheck(arguments[2].array, arguments: words, index.schema)
@@ -29,8 +32,11 @@ final class SpellingTask: IndexTask {
         // Only the client's node uses the dictionaries.
         if setting.isPart { return }
         let known = setting.node.indexes.contents.dictionaries
-        if let missing = (check.included + check.excluded).first(where: { known[$0] == nil }) {
-            throw missing.withView { CommandError.quoting("Dict does not exist: ", $0, "") }
+        for name in check.included + check.excluded {
+            try name.withView { (view) throws(CommandError) in
+                try session.requireAccess(toDictionary: view, command, arguments)
+                if known[name] == nil { throw .quoting("Dict does not exist: ", view, "") }
+            }
         }
         included = Set(check.included).compactMap { known[$0] }
         excluded = Set(check.excluded).compactMap { known[$0] }

@@ -38,7 +38,10 @@ private let wordCountMax = 10_000
 private let wordBytesMax = 256
 
 extension Invocation {
-    fileprivate var dictionary: Set<[UInt8]> { node.indexes.contents.dictionaries[arguments[1].array] ?? [] }
+    fileprivate func dictionary() throws(CommandError) -> Set<[UInt8]> {
+        try session.requireAccess(toDictionary: arguments[1], command, arguments)
+        return node.indexes.contents.dictionaries[arguments[1].array] ?? []
+    }
 
     /// Distinct, and in the order of their bytes.
     fileprivate var namedWords: [[UInt8]] {
@@ -57,7 +60,7 @@ extension Invocation {
 
 @Sendable
 private func addWords(_ call: inout Invocation) throws(CommandError) {
-    let known = call.dictionary
+    let known = try call.dictionary()
     let words = call.namedWords
     let newCount = words.count { !known.contains($0) }
     let totalCount = call.node.indexes.contents.dictionaries.values.reduce(newCount) { $0 + $1.count }
@@ -74,14 +77,14 @@ private func addWords(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func removeWords(_ call: inout Invocation) throws(CommandError) {
-    let words = call.namedWords.filter(call.dictionary.contains)
+    let words = call.namedWords.filter(try call.dictionary().contains)
     call.store(words: words, as: nil)
     call.reply.integer(words.count)
 }
 
 @Sendable
 private func listWords(_ call: inout Invocation) throws(CommandError) {
-    let words = call.dictionary.sortedInline { $0.lexicographicallyPrecedes($1) }
+    let words = try call.dictionary().sortedInline { $0.lexicographicallyPrecedes($1) }
     call.reply.set(words.count)
     for word in words { call.reply.bulk(bytes: word) }
 }

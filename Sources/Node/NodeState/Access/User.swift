@@ -108,6 +108,12 @@ public final class Access: Sendable {
         }
     }
 
+    /// For a name that is treated as a key, although the row of the command has none.
+    public func allows(_ command: CommandSpec.Reference, _ arguments: Arguments, name: ByteView, _ use: KeyUse) -> Bool
+    {
+        selectors.contains { $0.commands.allows(command, arguments) && $0.allows(key: name, use) }
+    }
+
     public func mayHear(_ channel: ByteView, isPattern: Bool) -> Bool {
         selectors.contains { $0.allows(channel: channel, isPattern: isPattern) }
     }
