@@ -131,7 +131,7 @@ public struct ClaimJournal: ~Copyable {
     @inline(__always)
     fileprivate static func hash(ofElement name: ByteView) -> UInt64 { keyHash(name, seed: 0) | 1 }
 
-    private static func hashes(of place: CellPlace, seed: UInt64) -> CellHashes {
+    fileprivate static func hashes(of place: CellPlace, seed: UInt64) -> CellHashes {
         CellHashes(
             key: hash(ofKey: keyHash(place.key, seed: seed), database: place.database),
             element: place.isInCollection && place.part == .element ? hash(ofElement: place.element) : 0)
@@ -356,6 +356,17 @@ extension KeyHandle {
     public func claimDependentWrite(by client: UInt64) {
         partition.pointee.claims.addFallback(
             .init(keyHash: claimHash, elementHash: 0, client: client, kind: .lost, scope: .cells, awaitsWrite: false))
+    }
+
+    /// Call when an increment has to replicate as a new value, because no `Amount` holds its result. It then depends on
+    /// the value that it has read, and a concurrent one is a conflict.
+    public func claimOverwrite() {
+        guard mayHaveConcurrentWrites else { return }
+        let cell = ClaimJournal.hashes(of: place, seed: partition.pointee.hashSeed)
+        partition.pointee.claims.add(
+            .init(
+                keyHash: cell.key, elementHash: cell.element, client: 0, kind: .lost, scope: .cells, awaitsWrite: false)
+        )
     }
 
     public func claimWhatWasRead() { if mayBeClaimed { partition.pointee.claims.noteWrite(ofKey: claimHash) } }

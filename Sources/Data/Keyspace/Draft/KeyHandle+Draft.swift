@@ -220,6 +220,7 @@ extension KeyHandle {
             context.pointee.draft.add(new - old, to: number, creates: live == nil)
         } else {
             context.pointee.draft.keys[number].pointee.set()
+            claimOverwrite()
         }
     }
 

@@ -114,8 +114,10 @@ extension KeyHandle {
             context.pointee.text.removeAll()
             context.pointee.text.append(text)
             return context.pointee.text.view
-        } else if !compose([.incrementFloat(amount)]) {
-            throw .overflow
+        } else {
+            guard compose([.incrementFloat(amount)]) else { throw .overflow }
+            let sum = text.withView { Amount(decimal: $0) }
+            if exact == nil && present != 0 || (sum?.units.magnitude ?? .max) >= Amount(.max).units { claimOverwrite() }
         }
         return bytes(of: peek()) ?? .empty
     }

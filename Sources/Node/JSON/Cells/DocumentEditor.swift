@@ -222,6 +222,7 @@ public struct DocumentEditor {
             total.double.bitPattern == result.asDouble.bitPattern || mayRound(number, to: total)
         else {
             try replace(number, with: ParsedValue(result))
+            document.key.claimOverwrite()
             return result
         }
         try note(.count(name: number.name.name(of: .sum), from: number.sum, to: total - base))
