@@ -46,7 +46,7 @@ extension Replicator {
             return true
         case .state(let reason):
             if reason != .placeUnknown, reason != .noLog, let peer = link.peer {
-                log(.notice, "\(peer.logName) needs a full resync: \(reason)")
+                log(.notice, "\(peer.logName) needs a full resync if it lacks any writes: \(reason)")
             }
             return false
         }
