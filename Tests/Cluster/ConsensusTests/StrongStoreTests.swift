@@ -67,6 +67,15 @@ import Testing
         #expect(try disk.list(directory + "/strong") == [])
     }
 
+    @Test("A folder whose removal was interrupted is deleted after the next start") func interruptedRemoval() throws {
+        let disk = MemoryDisk()
+        try fill("/", on: disk)
+        let folder = "/strong/" + (try disk.list("/strong")[0])
+        try disk.rename(folder, to: folder + ".tmp")
+        try StrongStore(in: "/", on: disk).releaseRetired(shipped: nil, isCrowded: false)
+        #expect(try disk.list("/strong") == [])
+    }
+
     @Test("Older snapshots and their log are kept as the options say, also across restarts") func history() throws {
         let disk = MemoryDisk()
         let voters = VoterSet(zones: [[Voter(id: ballot.voter, node: 1, region: "")]], zoneFailures: 0)

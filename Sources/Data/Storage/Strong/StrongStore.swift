@@ -151,6 +151,10 @@ public final class StrongStore {
     /// if the node sends no backups. On a crowded disk only its name is kept, by which the backup notices the loss.
     public func releaseRetired(shipped: [KeyspaceID]?, isCrowded: Bool) throws(StorageError) {
         retiresFolders = shipped != nil
+        // No operation ends with such a folder, so it is what a crash has left of a creation or a removal.
+        for keyspace in try StrongFolder.list(in: directory, suffix: FileNames.besideSuffix, on: disk) {
+            try erase(StrongPaths(keyspace, in: directory).unfinished)
+        }
         for keyspace in try StrongFolder.list(in: directory, suffix: FileNames.retiredSuffix, on: disk) {
             let paths = StrongPaths(keyspace, in: directory).retired
             if shipped?.contains(keyspace) != false {
