@@ -99,6 +99,7 @@ private func serve(_ arguments: ParsedArguments) throws(UsageError) -> Int32 {
         }
         _ = try launch.password()
         try launch.checkEntrances()
+        try launch.checkTierDirectory()
         if let shortage = try launch.checkMemory() { Terminal.printError("a2: \(shortage)\n") }
         let peers = try launch.peerOptions()
         for warning in launch.notes + launch.warnings + peers.warnings { Terminal.printError("a2: \(warning)\n") }

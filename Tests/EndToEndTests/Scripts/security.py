@@ -212,6 +212,8 @@ def connected_clients():
 
 
 def user_file():
+    assert "tier-dir: cannot write to" in a2("serve --check-config --tier-dir missing/tier").stderr
+    assert a2("serve --check-config --data-dir new --tier-dir new/tier").returncode == 0
     assert "users:2" in a2("serve --check-config --aclfile " + write("users", "user a\nuser b +nothing")).stderr
     node = Node("--aclfile " + write("users", "# Ours.\nuser a on >pass +ping (+get %R~x*)\nuser b on >pass"))
     kept, gone, users = node.user("a"), node.user("b"), node.call("ACL LIST")

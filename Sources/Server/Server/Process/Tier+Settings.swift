@@ -25,6 +25,25 @@ extension Tier {
     }
 }
 
+extension Launch {
+    /// For a check of the configuration, which may run beside the node and so cannot open the tier itself.
+    public func checkTierDirectory() throws(SettingsError) {
+        guard settings.hasTier else { return }
+        // A start creates the directory, and before that the data directory.
+        var directory = settings.text(.tierDir)
+        if Files.permissions(directory) == nil { directory = Files.directory(of: directory) }
+        if Files.permissions(directory) == nil, directory == settings.text(.dataDir) { return }
+        let path = directory + "/check-\(Entropy.seed).tmp"
+        let file = RawFile.open(path, for: .writingOrCreating, permissions: 0o600)
+        guard file >= 0 else {
+            throw SettingsError(
+                place: Option.tierDir.name, message: "cannot write to \(directory): \(RawFile.reason(-file))")
+        }
+        RawFile.close(file)
+        _ = RawFile.remove(path)
+    }
+}
+
 extension Settings {
     var hasTier: Bool { !text(.tierDir).isEmpty }
 
