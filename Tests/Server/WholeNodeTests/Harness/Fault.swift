@@ -74,7 +74,7 @@ enum Fault: CaseIterable, Sendable {
             []
         case .stalledDisk, .slowDisk, .fullDisk: [.disk]
         case .clockStep: [.clock]
-        // A node that starts with its clock far ahead needs an operator: see Clocks in a2-limits(7).
+        // A node that starts with its clock far ahead needs an operator: see Clocks in a2-replication(7).
         case .clockLeap, .clockBehind: [.clock, .process]
         default: [.process]
         }
@@ -176,7 +176,7 @@ extension SimulatedCluster {
             var caught: (node: SimulatedNode, process: SimProcess)?
             onProbe = { [self] node, name in
                 guard node.isMember, !node.isAskedToStop, let process = node.process else { return }
-                // A node that starts with its clock far ahead needs an operator: see Clocks in a2-limits(7).
+                // A node that starts with its clock far ahead needs an operator: see Clocks in a2-replication(7).
                 if [.kill, .powerLoss].contains(fault), node.machine.wallOffsetMilliseconds > 60_000 { return }
                 let left = hitsLeft[name] ?? pick([0, random(below: 8), random(below: 256), .max, .max])
                 hitsLeft[name] = left - 1
