@@ -61,6 +61,10 @@ extension Regions {
             "a patch does not take the edits that its author has seen",
             #"0 JSON.MERGE k $.o {"p":{"x":1}}; sync; 0 JSON.DEL k $.o; 1 JSON.SET k $.o.p.y 2; sync; "#
                 + #"0 JSON.MERGE k $.o {"p":{"x":3}}"#, #"{"p":{"x":3}}"#, asking: "JSON.GET k .o"),
+        story(
+            "a patch keeps a member that has overtaken its object",
+            #"0 JSON.MERGE k $ {"o":{"a":1}}; 0>1; 1 JSON.MERGE k $.o {"b":2}; 1>2; 2 JSON.MERGE k $ {"o":{"c":3}}"#,
+            #"{"a":1,"b":2,"c":3}"#, asking: "JSON.GET k .o"),
         story("a copy is a new value", "0 COPY k l; 0 RENAME l k; 1 JSON.ARRAPPEND k $.a 2", #"{"a":[1],"n":1}"#),
         story(
             "a new root keeps a concurrent TTL", "0 JSON.SET k $.n 2; 0 JSON.SET k $ 1; 1 PEXPIREAT k 4000000000000",

@@ -64,6 +64,11 @@ public struct OrderedCells {
         collection.pointee.storage.packed.sequence.cell(at: number - ranks.looseCount, scratch)
     }
 
+    /// Whether the cell may be an edit that has arrived before its value.
+    public func mayBeEarly(_ number: Int) -> Bool {
+        withCell(number) { $0.stamp.map { key.partition.pointee.causal.mayHaveOvertaken($0) } ?? false }
+    }
+
     public var hashSeed: UInt64 { key.partition.pointee.hashSeed }
 
     /// What `derive` gives for the bytes at an offset of a loose cell. It is kept until that cell changes.

@@ -82,6 +82,14 @@ public struct CausalState: ~Copyable {
         stamp <= latestStamp(of: stamp.replica) || stamp <= cut || fences.covers(stamp)
     }
 
+    /// Whether the author of this write may have seen another that has not arrived here. Delivery is not causal.
+    func mayHaveOvertaken(_ stamp: Stamp) -> Bool {
+        guard stamp > cut, let index = dependencyChain.last(of: stamp.replica) else { return false }
+        for seen in dependencyChain.origins[index].versions.stamps
+        where !hasPassed(seen) && latestStamp(of: seen.replica) < stamp { return true }
+        return false
+    }
+
     /// Whether all writes of the stamp's replica up to it have been applied on this node.
     public func isBehindFence(_ stamp: Stamp) -> Bool {
         stamp.replica == replica || stamp <= cut || fences.covers(stamp)

@@ -152,6 +152,10 @@ enum DocumentCells {
 
     func isRoot(_ place: Int) -> Bool { withCell(at: place) { name, _ in name == ValueType.rootCellName } }
 
+    func mayBeEarly(_ place: Int) -> Bool {
+        if case .stored(let cells) = self { cells.mayBeEarly(place) } else { false }
+    }
+
     /// For a cell in the range of one kind.
     func withRest<Result>(at place: Int, _ body: (ByteView) -> Result) -> Result {
         withCell(at: place) { name, _ in body(name.dropFirst(NodeName.prefixBytes)) }

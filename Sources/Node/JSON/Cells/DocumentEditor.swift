@@ -24,6 +24,9 @@ public struct DocumentEditor {
     private let grant: CommandGrant?
     /// The number of nodes that the command's path has matched. They stay in memory until the commit.
     public var matchCount = 0
+    /// Set by JSON.MERGE, whose objects also take the members that other regions write concurrently. Such a member can
+    /// arrive before the object that its author has seen.
+    var keepsEarlyEdits = false
     private var changes: [Change] = []
     /// The nodes that the changes remove or replace.
     private var dropped = Set<NodeName>()
@@ -86,10 +89,10 @@ public struct DocumentEditor {
     // MARK: removing
 
     /// Removes these cells, and the edits of the values in them.
-    private mutating func removeCells(_ places: CellPlaces) throws(CommandError) {
+    private mutating func removeCells(_ places: CellPlaces, sparesEarly: Bool = false) throws(CommandError) {
         var pending = [places]
         while let places = pending.popLast() {
-            for place in places {
+            for place in places where !(sparesEarly && root.cells.mayBeEarly(place)) {
                 try noteRemoval(ofCell: root.cells.name(at: place))
                 if let id = root.cells.valueID(at: place) { pending.append(edits(ofValue: id)) }
             }
@@ -155,7 +158,11 @@ public struct DocumentEditor {
         throws(CommandError)
     {
         // An equal value may have been here before, and have left edits that were concurrent with its removal.
-        if let salt { try removeCells(edits(ofValue: NodeName(cellName: name, salt: salt).valueID)) }
+        if let salt {
+            try removeCells(
+                edits(ofValue: NodeName(cellName: name, salt: salt).valueID),
+                sparesEarly: keepsEarlyEdits && value.packed == ParsedValue.emptyObject.packed)
+        }
         try note(
             .value(name: name, salt: salt, order: order, packed: value.packed), bytes: name.count + value.packed.count)
     }

@@ -15,6 +15,7 @@ extension DocumentEditor {
         try requireDepth(node.depth + patch.depth)
         // A patch that changes nothing is work too, and a path may have millions of matches.
         try reserve(bytes: patch.packed.count / 4)
+        keepsEarlyEdits = true
         try patch.withValue { (patch) throws(CommandError) in try merge(patch, into: node) }
     }
 
@@ -47,6 +48,7 @@ extension DocumentEditor {
     public mutating func add(patch: ParsedValue, named name: ByteView, to object: DocumentNode) throws(CommandError) {
         guard patch.isWrittenByMember(in: document.key) else { return try add(patch, named: name, to: object) }
         try requireDepth(object.depth + 1 + patch.depth)
+        keepsEarlyEdits = true
         try addMembers(of: patch, to: try add(.emptyObject, named: name, to: object.name))
     }
 
@@ -86,7 +88,7 @@ extension KeyHandle {
 }
 
 extension ParsedValue {
-    fileprivate static var emptyObject: ParsedValue {
+    static var emptyObject: ParsedValue {
         var builder = PackedBuilder(capacity: 16)
         let start = builder.beginContainer()
         builder.endContainer(.object, at: start, count: 0)
