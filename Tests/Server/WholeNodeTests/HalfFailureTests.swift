@@ -254,6 +254,17 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("Without a spare in its region, a vote moves to another one and back") func voteCrossesRegions() {
+        simulate(Layout(regions: [3, 1], hasKeyspace: true, options: ["replace-after=2"])) { cluster in
+            cluster.expect(cluster.voterNodes(at: 1).sorted() == [1, 2, 3], "the first region does not vote alone")
+            cluster[3].process?.losePower()
+            cluster.wait { cluster.voterNodes(at: 1).sorted() == [1, 2, 4] ? nil : "the vote has not moved" }
+            cluster.expect("INCR s:count", at: 1, gives: "1")
+            cluster.start(cluster[3])
+            cluster.wait { cluster.voterNodes(at: 1).sorted() == [1, 2, 3] ? nil : "the vote has not returned" }
+        }
+    }
+
     @Test("After the cuts of two links have ended, all nodes answer alike") func homesReunite() {
         simulate(Layout(copies: 2, fsync: "everysec")) { cluster in
             let keys = (0..<60).map { "key:\($0)" }

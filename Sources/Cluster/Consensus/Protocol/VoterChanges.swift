@@ -2,7 +2,7 @@
 ///
 /// New voters first catch up as learners. A joint entry then names the old and the new voters, and once it is committed
 /// a second entry names the new ones alone. Silence never leaves fewer voters: the vote of an overdue member moves to
-/// another node of its region. A region without a voter has a learner for good.
+/// another node, in its region if possible. A region without a voter has a learner for good.
 import A2Base
 
 final class VoterChanges {
@@ -121,6 +121,8 @@ final class VoterChanges {
         var configuration = log.configuration
         if let request { configuration.namedNodes = request.namedNodes }
         let home = homeRegion(dominantRegion: dominantRegion)
+        // Another node may have fallen silent since the move began.
+        if move != nil, request == nil, let set = wanted(configuration, home: home), !isAsTolerant(set) { move = nil }
         guard let wanted = wanted(configuration, home: home), wanted != configuration.current else {
             move = nil
             isSettled = true
@@ -139,17 +141,18 @@ final class VoterChanges {
         append(context.faults.contains(.changesVotersAtOnce) ? finished(configuration, with: wanted) : configuration)
     }
 
-    /// The heir is in the same region, so the layout and its tolerance stay as they are.
     private func replaceOverdueVoter() {
         let voters = log.configuration.voters
         guard log.configuration.namedNodes == nil, request == nil else { return }
         for voter in voters where context.members.contains(where: { $0.node == voter.node && $0.isOverdue }) {
+            func rank(_ heir: Voter) -> (Int, Int) {
+                (heir.region == voter.region ? 0 : 1, context.load[heir.node].votes)
+            }
             let heirs = candidates.map(\.applicant).filter(\.isDurable).map(\.voter).filter { heir in
-                heir.region == voter.region && !voters.contains { $0.node == heir.node }
+                !voters.contains { $0.node == heir.node }
+                    && (heir.region == voter.region || mayCross(from: voter, to: heir))
             }
-            guard let heir = heirs.min(by: { context.load[$0.node].votes < context.load[$1.node].votes }) else {
-                continue
-            }
+            guard let heir = heirs.min(by: { rank($0) < rank($1) }) else { continue }
             probe("an overdue voter is replaced")
             context.warn(
                 log.keyspace,
@@ -159,6 +162,26 @@ final class VoterChanges {
             move = (voter.node, heir.node)
             return
         }
+    }
+
+    /// Whether the keyspace would still survive each loss of a region that it survives with all its voters alive.
+    private func mayCross(from voter: Voter, to heir: Voter) -> Bool {
+        move = (voter.node, heir.node)
+        defer { move = nil }
+        guard
+            let set = try? choice(scope: log.configuration.scope, home: homeRegion(dominantRegion: nil)).voters(
+                named: nil)
+        else { return false }
+        return set.voters.contains(heir) && isAsTolerant(set)
+    }
+
+    private func isAsTolerant(_ set: VoterSet) -> Bool {
+        let present = log.configuration
+        let changed = Configuration(set, scope: present.scope, founder: context.node)
+        return set.voters.count >= present.voters.count
+            && (present.voters + set.voters).map(\.region).allSatisfy {
+                !present.survivesLoss(ofRegion: $0) || changed.survivesLoss(ofRegion: $0)
+            }
     }
 
     private func homeRegion(dominantRegion: String?) -> String? {
@@ -248,6 +271,7 @@ final class VoterChanges {
         let voters = log.configuration.voters
         let applicants = context.members.compactMap { member -> Applicant? in
             if member.node == context.node { return context.isLeaving ? nil : context.applicant(log.id) }
+            if member.isOverdue, member.node == move?.from { return nil }
             let voter = voters.first { $0.node == member.node }
             guard let application = applications[member.node]?.application else {
                 return voter.map { Applicant(voter: $0, isDurable: true) }

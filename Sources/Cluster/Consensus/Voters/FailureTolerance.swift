@@ -49,6 +49,10 @@ extension Configuration {
             survivesNodePerRegion: regions.count > 1 && survives(down.union(regions.map { $0[0] })))
     }
 
+    func survivesLoss(ofRegion region: String) -> Bool {
+        survives(Set(voters.filter { $0.region == region }.map(\.id)))
+    }
+
     private func survives(_ down: Set<VoterID>) -> Bool {
         isCommitQuorum { !down.contains($0.id) } && isTakeoverQuorum { !down.contains($0.id) }
     }
