@@ -2,9 +2,6 @@
 import A2Base
 
 enum ClusterKey {
-    /// Only this much of a value is read and compared; the rest only by length.
-    static let valueBytesMax = 1 << 20
-    static let elementsMax = 1000
     private static let shownBytesMax = 64
 
     /// The requests for a key's type, deadline and metadata, in this order.
@@ -13,29 +10,6 @@ enum ClusterKey {
         ["TYPE", (node.majorVersion ?? 7) >= 7 ? "PEXPIRETIME" : "TYPE", node.isAnswering ? "A2.META" : "TYPE"].map {
             request($0, key)
         }
-    }
-
-    /// The command that reads a value of this type, or nil.
-    static func readRequest(type: String, _ key: [UInt8]) -> [[UInt8]]? {
-        let words: [String]
-        switch type {
-        case "string": words = ["GETRANGE", "0", "\(valueBytesMax - 1)"]
-        case "list": words = ["LRANGE", "0", "\(elementsMax - 1)"]
-        case "set": words = ["SMEMBERS"]
-        case "hash": words = ["HGETALL"]
-        case "zset": words = ["ZRANGE", "0", "\(elementsMax - 1)", "WITHSCORES"]
-        case "stream": words = ["XRANGE", "-", "+", "COUNT", "\(elementsMax)"]
-        case "ReJSON-RL": words = ["JSON.GET"]
-        default: return nil
-        }
-        return [Array(words[0].utf8), key] + words.dropFirst().map { Array($0.utf8) }
-    }
-
-    static func sizeRequest(type: String, _ key: [UInt8]) -> [[UInt8]]? {
-        let command = [
-            "string": "STRLEN", "list": "LLEN", "set": "SCARD", "hash": "HLEN", "zset": "ZCARD", "stream": "XLEN",
-        ][type]
-        return command.map { [Array($0.utf8), key] }
     }
 
     /// Abbreviated and canonical: sets and hashes are sorted.

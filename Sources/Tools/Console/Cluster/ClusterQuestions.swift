@@ -1,6 +1,7 @@
 /// The queries for the console's views: each gathers data from the nodes and returns a view.
 import A2Base
 import A2OS
+import A2ToolSupport
 
 struct ClusterQuestions {
     let gatherer: ClusterGatherer
@@ -93,8 +94,8 @@ struct ClusterQuestions {
         let second = ask(&reading, first.filter { $0.value[0].error == nil }.keys.sorted()) { place in
             let type = first[place]?[0].text ?? "none"
             return [
-                ClusterKey.readRequest(type: type, key) ?? [Array("TYPE".utf8), key],
-                ClusterKey.sizeRequest(type: type, key) ?? [Array("TYPE".utf8), key],
+                ValueRequests.read(type: type, key) ?? [Array("TYPE".utf8), key],
+                ValueRequests.size(type: type, key) ?? [Array("TYPE".utf8), key],
             ]
         }
         func row(_ name: String, isShared: Bool = true, _ cell: (Int) -> SideCell?) -> SideRow {

@@ -5,6 +5,7 @@
 import A2Options
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 struct KeyEditing {
     private let session: ConsoleSession
@@ -45,7 +46,7 @@ struct KeyEditing {
         guard let form = type == "none" ? .string : EditableValue.Form(rawValue: type) else {
             throw EditFailure("a \(ViewText.plain(type)) cannot be edited")
         }
-        if form != .string, let words = ClusterKey.sizeRequest(type: type, key),
+        if form != .string, let words = ValueRequests.size(type: type, key),
             try (session.askOwner(words).integer ?? 0) > Self.elementsMax
         {
             throw EditFailure("a \(type) of more than \(Self.elementsMax) elements cannot be edited")

@@ -2,6 +2,7 @@
 import A2Base
 import A2OS
 import A2RESPClient
+import A2ToolSupport
 
 final class KeyListSurvey: Survey {
     struct Facts {
@@ -149,7 +150,7 @@ private struct NodeCopy {
         case "quota": request("QUOTAGET", key)
         case "hash" where isSample, "set" where isSample:
             request(type == "set" ? "SSCAN" : "HSCAN", key) + request("0 COUNT \(Self.elementsMax)")
-        default: ClusterKey.readRequest(type: type, key)
+        default: ValueRequests.read(type: type, key)
         }
     }
 
@@ -219,7 +220,7 @@ final class ValueSurvey: Survey {
             return [request("TYPE", key), request("PTTL", key)] + (node.isAnswering ? [request("A2.META", key)] : [])
         case .size(let copy):
             return [
-                ClusterKey.sizeRequest(type: copy.type, key) ?? request("TYPE", key),
+                ValueRequests.size(type: copy.type, key) ?? request("TYPE", key),
                 request("MEMORY USAGE", key) + request("SAMPLES \(NodeCopy.elementsMax)"),
             ]
         case .value(let copy): return [copy.readRequest(key) ?? request("TYPE", key)]

@@ -4,6 +4,7 @@ import A2Base
 import A2Options
 import A2RESP
 import A2RESPClient
+import A2ToolSupport
 
 struct KeyShowing {
     private let key: [UInt8]
@@ -42,7 +43,7 @@ struct KeyShowing {
         millisecondsToLive = try session.askOwner(request("PTTL", key)).integer.flatMap { $0 < 0 ? nil : $0 }
         // The user may lack permission for this.
         memoryBytes = try session.ask(request("MEMORY USAGE", key)).integer
-        if let words = ClusterKey.sizeRequest(type: type, key) { size = try session.askOwner(words).integer }
+        if let words = ValueRequests.size(type: type, key) { size = try session.askOwner(words).integer }
         value = try read(session)
         if type == "hash" || type == "zset" { value = .map(PrettyFormat.pairs(of: value) ?? []) }
         guard type == "stream" else { return }
@@ -50,7 +51,7 @@ struct KeyShowing {
     }
 
     private func read(_ session: ConsoleSession) throws(CallFailure) -> ReplyValue {
-        let limit = ClusterKey.elementsMax
+        let limit = ValueRequests.elementsMax
         switch type {
         case "string": return try session.askOwner(request("GET", key))
         case "quota": return try session.askOwner(request("QUOTAGET", key))
@@ -60,7 +61,7 @@ struct KeyShowing {
             let found = try session.askOwner(words).elements?.last?.elements ?? []
             return .array(Array(found.prefix(type == "set" ? limit : limit * 2)))
         default:
-            guard let words = ClusterKey.readRequest(type: type, key) else { return .null }
+            guard let words = ValueRequests.read(type: type, key) else { return .null }
             return try session.askOwner(words)
         }
     }

@@ -1,7 +1,10 @@
 /// `a2 inspect key` and `snapshot`: the full state of a key on disk or on a node, or of all keys in a snapshot.
 import A2Base
 import A2CRDT
+import A2Commands
+import A2JSON
 import A2Keyspace
+import A2OS
 import A2Options
 import A2RESP
 import A2RESPClient
@@ -18,7 +21,9 @@ public enum KeyVerb {
         let hasDefault = try !tool.has("data-dir") && NamedNodes.load().find(NamedNodes.defaultName) != nil
         if hasDefault || NodeAccess.namesNode(tool.arguments) { return try onNodes(name, database, tool) }
         let snapshot = try DirectorySnapshot(tool.dataDirectory, tool, only: (database, name))
-        guard let state = snapshot.keyState(database: database, key: name) else {
+        let state = snapshot.keyState(database: database, key: name)
+        let elements = try elements(of: name, database, in: snapshot)
+        guard state != nil || elements != nil else {
             try checkHeld(name, in: snapshot.holding().withData, by: snapshot.name)
             return absent(name, tool)
         }
@@ -26,12 +31,41 @@ public enum KeyVerb {
             tool.printJSON { json in
                 json.field("db", database)
                 json.field("key", name)
-                json.state(state)
+                if let elements { json.field("contains", elements) }
+                if let state { json.state(state) }
             }
         } else {
-            tool.print(KeyDescription.rows(name, database, state))
+            tool.print(KeyDescription.rows(name, database, state, elements: elements))
         }
         return ExitStatus.success
+    }
+
+    /// The first elements of a collection, on one line. Nil for a string.
+    private static func elements(of name: [UInt8], _ database: Int, in snapshot: DirectorySnapshot) throws -> String? {
+        let partition = name.withView { Slots.partition(of: $0) }
+        let loaded = try snapshot.state(partition).loaded(partition: partition, at: SystemClock.wallMilliseconds)
+        defer { extendLifetime(loaded) }
+        guard
+            case .collection(_, let parts)? = name.withView({ loaded.visit.key($0, database: database).exportedValue })
+        else { return nil }
+        return KeyDescription.line(parts)
+    }
+
+    /// The start of a key's value, on one line. Nil if the user may not read it.
+    private static func value(of name: [UInt8], asking ask: ([[UInt8]]) throws -> ReplyValue) -> String? {
+        guard let type = try? ask([Array("TYPE".utf8), name]).text, let read = ValueRequests.read(type: type, name)
+        else { return nil }
+        if ["hash", "set"].contains(type),
+            let size = ValueRequests.size(type: type, name).flatMap({ try? ask($0) })?.integer,
+            size > ValueRequests.elementsMax
+        {
+            return "\(size) elements: :show in a2 console reads the first of them"
+        }
+        func parts(of reply: ReplyValue) -> [[UInt8]] {
+            if case .map(let pairs) = reply.plain { return pairs.flatMap { parts(of: $0.key) + parts(of: $0.value) } }
+            return reply.elements?.flatMap(parts) ?? [reply.bytes ?? Array((reply.text ?? "").utf8)]
+        }
+        return (try? ask(read)).map { KeyDescription.line(parts(of: $0)) }
     }
 
     /// A key that is not found may exist on other nodes.
@@ -59,17 +93,20 @@ public enum KeyVerb {
                 status = absent(name, tool)
                 continue
             }
+            let value = value(of: name) { try connection.ask($0) }
             if tool.isJSON {
                 tool.printJSON { json in
                     json.field("node", node)
                     json.field("db", database)
                     json.field("key", name)
+                    if let value { json.field("contains", value) }
                     json.key("meta")
                     json.reply(reply)
                 }
             } else {
                 tool.print("\(node):")
-                tool.print(entries.map { ("  " + ($0.key.text ?? ""), ReplyText.short($0.value)) })
+                let rows = entries.map { ("  " + ($0.key.text ?? ""), ReplyText.short($0.value)) }
+                tool.print(rows + (value.map { [("  contains", $0)] } ?? []))
             }
         }
         return status
@@ -77,14 +114,23 @@ public enum KeyVerb {
 }
 
 enum KeyDescription {
-    static func rows(_ name: [UInt8], _ database: Int, _ state: KeyState) -> [(String, String)] {
+    private static let shownElementsMax = 20
+
+    static func line(_ parts: [[UInt8]]) -> String {
+        parts.prefix(shownElementsMax).map { LogText.shown($0) }.joined(separator: " ")
+            + (parts.count > shownElementsMax ? " …" : "")
+    }
+
+    static func rows(_ name: [UInt8], _ database: Int, _ state: KeyState?, elements: String?) -> [(String, String)] {
         var rows = [
             ("key", DiffVerb.quoted(name)), ("database", "\(database)"),
             ("slot", "\(name.withView { Slots.slot(of: $0) })"),
             ("partition", "\(name.withView { Slots.partition(of: $0) })"),
-            ("shows", KeyedState(state: state, encoded: []).shown), ("last write", state.modified.description),
-            ("", TimeText.utc(state.modified.unixMilliseconds)),
         ]
+        if let elements { rows.append(("contains", elements)) }
+        guard let state else { return rows }
+        if elements == nil { rows.append(("shows", KeyedState(state: state, encoded: []).shown)) }
+        rows += [("last write", state.modified.description), ("", TimeText.utc(state.modified.unixMilliseconds))]
         for base in state.cell.bases {
             rows.append(
                 (
