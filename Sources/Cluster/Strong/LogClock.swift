@@ -8,21 +8,66 @@ import A2Membership
 
 /// The wall clocks of the other reachable members, as in `ConsensusEvent.clocks`.
 public struct PeerClocks: Sendable {
-    private let earliest: [Int64]
-    private let latest: [Int64]
+    /// The lowest median that this many peers have given around a time, minus the monotonic clock.
+    private struct Reading {
+        let steadyMilliseconds: Int64
+        let peerCount: Int
+        var leadMilliseconds: Int64
+    }
 
+    private var earliest: [Int64] = []
+    private var latest: [Int64] = []
+    /// Oldest first: those of the time of a confirmation, and for each number of peers the last one before it.
+    private var readings: [Reading] = []
+    private var quorum = 1
+
+    /// Readings that are closer together are kept as one.
+    private static let readingMilliseconds: Int64 = 250
     /// Stamps have no room for a later time.
     private static let validMilliseconds: ClosedRange<Int64> = 0...(1 << 42 - 1)
 
-    public init(_ clocks: [ClosedRange<Int64>] = []) {
+    public init() {}
+
+    public mutating func update(_ clocks: [ClosedRange<Int64>], _ now: Moment) {
         earliest = clocks.map(\.lowerBound).sorted()
         latest = clocks.map(\.upperBound).sorted()
+        if isEmpty { return }
+        let steady = now.monotonicMilliseconds
+        let lead = medianUnixMilliseconds(at: now).lowerBound - steady
+        if let last = readings.last, last.peerCount == clocks.count,
+            steady - last.steadyMilliseconds < Self.readingMilliseconds
+        {
+            readings[readings.count - 1].leadMilliseconds = min(last.leadMilliseconds, lead)
+            return
+        }
+        readings.append(Reading(steadyMilliseconds: steady, peerCount: clocks.count, leadMilliseconds: lead))
+        let old = readings.filter { steady - $0.steadyMilliseconds > LogClock.confirmationMilliseconds }
+        readings.removeAll { reading in
+            old.contains { $0.steadyMilliseconds > reading.steadyMilliseconds && $0.peerCount >= reading.peerCount }
+        }
     }
 
     var isEmpty: Bool { earliest.isEmpty }
 
     /// Nil unless there are at least `quorum` clocks, that of this node included.
-    func requiring(_ quorum: Int) -> PeerClocks? { earliest.count + 1 >= quorum ? self : nil }
+    func requiring(_ quorum: Int) -> PeerClocks? {
+        guard earliest.count + 1 >= quorum else { return nil }
+        var clocks = self
+        clocks.quorum = quorum
+        return clocks
+    }
+
+    /// A time that the median has reached according to all recent readings. The latest one alone may combine a clock that
+    /// has just been corrected with one that has just gone wrong.
+    func confirmedUnixMilliseconds(at now: Moment) -> Int64 {
+        var time = medianUnixMilliseconds(at: now).lowerBound
+        if isEmpty { return time }
+        for reading in readings.reversed() where reading.peerCount + 1 >= quorum {
+            time = min(time, now.monotonicMilliseconds + reading.leadMilliseconds)
+            if now.monotonicMilliseconds - reading.steadyMilliseconds > LogClock.confirmationMilliseconds { break }
+        }
+        return time
+    }
 
     /// The bounds of the median of these clocks and this node's. Of an even number, they span the two in the middle.
     func medianUnixMilliseconds(at now: Moment) -> ClosedRange<Int64> {
@@ -52,11 +97,11 @@ struct LogClock {
     /// A single clock that has been ahead for this long is believed, as after a suspension of its machine.
     private static let distrustMilliseconds: Int64 = 600_000
     /// A majority is believed after this long, when every clock has been read again. One may just have been corrected.
-    private static let confirmationMilliseconds: Int64 = 3000
+    fileprivate static let confirmationMilliseconds: Int64 = 3000
 
     /// `timeMilliseconds` is known to have been reached. The wall clocks add the time in which no voter ran.
     init(after timeMilliseconds: Int64, offsetMilliseconds: Int64, _ now: Moment, _ peers: PeerClocks?) {
-        let wallMilliseconds = peers.map { $0.medianUnixMilliseconds(at: now).lowerBound + offsetMilliseconds }
+        let wallMilliseconds = peers.map { $0.confirmedUnixMilliseconds(at: now) + offsetMilliseconds }
         self.timeMilliseconds = max(timeMilliseconds, wallMilliseconds ?? 0)
         self.offsetMilliseconds = offsetMilliseconds
         readMilliseconds = now.monotonicMilliseconds

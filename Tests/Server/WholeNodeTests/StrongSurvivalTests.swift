@@ -87,6 +87,23 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("Two wrong clocks in a row end no lock at a change of owner", arguments: [0, 170, 340])
+    func twoClocksInARow(phaseMilliseconds: Int) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.makeOwner(1)
+            cluster.ask(cluster[1], "SET s:lock a EX 30")
+            let end = cluster.nowMilliseconds + 30_000
+            cluster[2].machine.wallOffsetMilliseconds += 45_000
+            cluster.pass(milliseconds: 4000 + phaseMilliseconds)
+            cluster[2].machine.wallOffsetMilliseconds -= 45_000
+            cluster[3].machine.wallOffsetMilliseconds += 45_000
+            cluster.makeOwner(3)
+            cluster.pass(milliseconds: 5000)
+            cluster.expectTTL(of: "s:lock", milliseconds: end - cluster.nowMilliseconds, at: cluster[1])
+        }
+    }
+
     @Test("An owner that is cut off from the other voter does not follow its own clock", arguments: [nil, 1])
     func isolatedOwner(copies: Int?) {
         simulate(Layout(regions: [2], copies: copies, hasKeyspace: true)) { cluster in

@@ -33,7 +33,7 @@ private struct RunQueue: Sendable {
     private(set) var dueMilliseconds = Int64.max
     private var slotsByID: [KeyspaceID: RunnerSlot] = [:]
 
-    mutating func add(_ event: ConsensusEvent) {
+    mutating func add(_ event: ConsensusEvent, _ now: Moment) {
         switch event {
         case .runner(let id, _):
             let slot = slotsByID[id] ?? RunnerSlot(id)
@@ -41,7 +41,7 @@ private struct RunQueue: Sendable {
             add(event, to: slot)
         case .received(let bytes, _):
             if case .runner(let id) = ReceivingThread(bytes), let slot = slotsByID[id] { add(event, to: slot) }
-        case .clocks(let bounds): clocks = PeerClocks(bounds)
+        case .clocks(let bounds): clocks.update(bounds, now)
         default: for slot in slots { add(event, to: slot) }
         }
     }
@@ -101,9 +101,10 @@ final class RunnerPool: Sendable {
     }
 
     func post(_ events: [ConsensusEvent]) {
+        let now = now
         call(
             queue.withLock { queue in
-                for event in events { queue.add(event) }
+                for event in events { queue.add(event, now) }
                 return Self.reinforcement(for: &queue)
             })
     }
