@@ -151,7 +151,10 @@ extension Proximity {
                 end = max(end, lists[list][cursors[list]])
                 if lists[list][cursors[list]] < lists[lowest][cursors[lowest]] { lowest = list }
             }
-            if end - lists[lowest][cursors[lowest]] - (lists.count - 1) <= (slop ?? .max) { return true }
+            let start = lists[lowest][cursors[lowest]]
+            // One word of the document cannot be near itself.
+            if end == start { end = zip(lists, cursors).compactMap { $0.dropFirst($1 + 1).first }.min() ?? start }
+            if end > start, end - start - (lists.count - 1) <= (slop ?? .max) { return true }
             cursors[lowest] += 1
             if cursors[lowest] == lists[lowest].count { return false }
         }
