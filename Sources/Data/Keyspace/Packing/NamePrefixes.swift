@@ -2,6 +2,17 @@
 ///
 /// The name of an edit begins with its node and its kind. An element that was inserted among other inserts continues with
 /// most of its neighbours' position. Cells with one prefix are adjacent, so a new cell compares only its two neighbours.
+///
+/// Invariants:
+///
+/// - A cell names its prefix by `CellHead.serial`: the index of the slot plus one, or zero for none. Slots never move.
+/// - A slot in use owns its `bytes`, and its `uses` is the number of cells that name it, at least one. Each `retain`
+///   therefore needs exactly one `release`, after the last read of the cell's name.
+/// - A free slot has no `bytes`. Its `uses` is instead a link in the list of free slots, which begins at `firstFree`
+///   and ends with zero.
+/// - `cellCount` is the sum of `uses` over the slots in use. The table is freed when it falls to zero.
+///
+/// The memory is managed by hand. A copy of this struct borrows the table, and is invalid once the table is freed.
 import A2Base
 import A2CIntrinsics
 
