@@ -377,7 +377,8 @@ extension Replicator {
         link.receiving.clockLeadMilliseconds =
             min(max(heartbeat.unixMilliseconds, 0), 1 << 44) - now.monotonicMilliseconds
         network.notify(.heartbeatReceived(heartbeat, link))
-        // A later heartbeat subsumes an earlier one, unless it has no fence.
+        // Accepting the fence would announce that all of the peer's writes up to it are here, and the members would
+        // settle them. So the heartbeat waits for the missing ones. A later one replaces it, unless that has no fence.
         if hasHoles(link), !faults.contains(.heartbeatInSpiteOfHoles) {
             if heartbeat.fenceTick > 0 || link.receiving.heartbeat == nil { link.receiving.heartbeat = heartbeat }
         } else {

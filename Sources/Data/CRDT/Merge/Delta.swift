@@ -208,6 +208,7 @@ extension MergeContext {
 
     /// Remembers the removal of writes not yet received, also on an author that saw them only by state transfer.
     public mutating func rememberUnseen(_ delta: Delta, of key: DatabaseKey, in frame: FrameContext) {
+        // A write that the author had seen may still be in flight, and would otherwise outlive the clear here.
         if delta.clears, !frame.isCovered(by: versions), !faults.contains(.noPendingClear) {
             var context = frame
             if faults.contains(.clearCoversOwnFrame) { context.prev = frame.stamp }

@@ -62,6 +62,7 @@ public struct FrameContext: Sendable {
 }
 
 /// Fault injection: each flag disables one rule, so that tests can show that it is needed. Debug builds only.
+/// `Data/Merging.md` gives the schedule that fails without each rule.
 public struct Faults: OptionSet, Sendable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
@@ -97,6 +98,7 @@ public struct Faults: OptionSet, Sendable {
     // Bits 32 to 39 affect the packing of patches.
     /// Not a fault: packs patches regardless of their number and age.
     public static let packsEagerly = Faults(rawValue: 1 << 32)
+    /// Patches accumulate for as long as a member is unreachable.
     public static let neverPacks = Faults(rawValue: 1 << 33)
     /// A pack keeps the bits that other replicas have overwritten since.
     public static let packsOverwritten = Faults(rawValue: 1 << 34)
@@ -109,19 +111,27 @@ public struct Faults: OptionSet, Sendable {
     /// Packs APPENDs that have other patches between them.
     public static let packsAppendsAcross = Faults(rawValue: 1 << 38)
 
+    /// The removal of a lifetime mark that has not arrived yet is forgotten.
     public static let noDeferred = Faults(rawValue: 1)
+    /// A value that loses to a concurrent one is dropped at once, not when it settles.
     public static let earlyLoserDrop = Faults(rawValue: 2)
+    /// A run of increments has no start, so the reset of an earlier run is subtracted from it.
     public static let noRunStart = Faults(rawValue: 4)
+    /// A clear also covers the writes of its own frame.
     public static let clearCoversOwnFrame = Faults(rawValue: 8)
+    /// A clear is forgotten although some of the writes that it covers have not arrived.
     public static let noPendingClear = Faults(rawValue: 16)
     /// An EXPIRE replaces only the EXPIREs that it lists, not those up to its cut.
     public static let noCutCover = Faults(rawValue: 32)
     /// A patch on a settled value is applied without folding first.
     public static let noFoldForPatch = Faults(rawValue: 64)
+    /// A frame has one record per command instead of one per cell.
     public static let severalRecords = Faults(rawValue: 128)
+    /// A frame is applied although the receiver lacks writes up to its cut.
     public static let ignoresCut = Faults(rawValue: 256)
     /// A frame does not wait for the receiver's own writes up to its cut.
     public static let assumesOwnWrites = Faults(rawValue: 1 << 31)
+    /// History settles at this node's stable cut instead of the lowest announced one.
     public static let settlesAtOwnCut = Faults(rawValue: 512)
     /// A state join advances the version vector before it merges the keys.
     public static let joinRaisesEarly = Faults(rawValue: 1024)

@@ -187,6 +187,8 @@ public struct CausalState: ~Copyable {
     public var settleCut: Stamp {
         if isStandalone { return latestOwnStamp }
         if announcedByAll < settlesAfter { return .zero }
+        // This node's own cut is not enough. A member with a lower cut may still continue a run of increments, and its
+        // next frame would repeat the sum that was folded here.
         return faults.contains(.settlesAtOwnCut) ? cut : announcedByAll
     }
 
@@ -328,6 +330,8 @@ public struct CausalState: ~Copyable {
             let hasChain = joiner.head.chains.contains { $0.replica == stamp.replica }
             if isNews, !hasChain { dependencyChain.forget(stamp.replica) }
         }
+        // The versions are about to cover the frames of the sender's pending removes, so these frames will never be
+        // applied here. Without the removes, the writes that they cover would be accepted on arrival.
         if !faults.contains(.joinForgetsPending) {
             for (key, removals) in there.deferred.sorted {
                 for removal in removals { receiver.deferred.insert(removal, of: key) }

@@ -179,6 +179,7 @@ struct StateJoiner {
             seenAhead.formUnion(state.latestParts { !head.context.versions.covers($0) })
             join(unraised(state), handle, rule)
         case .name(let hash):
+            // The sender has this cell but omitted it. Without its name, `joinAbsent` would treat it as deleted.
             if keepsNames, !faults.contains(.joinClearsUnsent) { names.insert(hash) }
         }
     }
