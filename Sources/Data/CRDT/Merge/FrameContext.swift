@@ -62,7 +62,7 @@ public struct FrameContext: Sendable {
 }
 
 /// Fault injection: each flag disables one rule, so that tests can show that it is needed. Debug builds only.
-/// `Data/Merging.md` gives the schedule that fails without each rule.
+/// `Data/Merging.md` and `Data/TTLs.md` give the schedule that fails without each rule.
 public struct Faults: OptionSet, Sendable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }

@@ -147,6 +147,8 @@ public struct KeyState: Equatable, Sendable {
             }
             cell.resets = []
         } else if seen == self {
+            // The marks stay until all of them are stable. If a birth went first, a later EXPIRE that had not seen it
+            // would come into force.
             if lifetime.faults.contains(.settlesBirthsEarly) {
                 for mark in lifetime.marks where mark.dot <= cut {
                     lifetime.remove(MarkRemoval(dot: mark.dot, roles: .birth))

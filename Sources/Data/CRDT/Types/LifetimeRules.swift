@@ -92,6 +92,9 @@ extension LifetimeRules {
                 latestLife = max(latestLife, set.dot)
             }
         }
+        // Without births, as after a concurrent DEL, every mark counts. Otherwise some mark must have seen a birth: an
+        // EXPIRE of a deleted key must not end its successor. The earliest birth is enough, or a key that two regions
+        // created would lose the TTL that one of them set.
         if lastBirth.isZero || faults.contains(.ignoresBirths) { return expire ?? kept }
         return latestLife >= (faults.contains(.needsEveryBirth) ? lastBirth : firstBirth) ? expire ?? kept : nil
     }
