@@ -169,12 +169,15 @@ extension QuotaExchange {
         guard let own = ownHolder, !own.isAdmitted, own.replica != nil, holders.count > 1 else { return }
         if !isFounder {
             let reports = otherHolders.compactMap { $0.hasUnnotedLoss ? nil : toldLink($0).flatMap(report) }
+            // Every member must have reduced its share, not only a majority: one that has not heard of this node still
+            // spends its former share.
             let haveAll =
                 reports.count { $0.nodes.contains(nodeID) } == otherHolders.count && replicator.departures.isEmpty
                 && hasHeardMostSeeds
             guard !replicator.recovery.isAsking, haveAll || shares.roster.faults.contains(.admitsNewcomerAtOnce) else {
                 return
             }
+            // No ledger shows what the members have just spent of short rates, so this node waits out a period.
             if reports.contains(where: \.hasUnbookedUse) { shares.roster.unbookedRest = unbookedRest(now) }
         }
         let unseen =
@@ -211,6 +214,7 @@ extension QuotaExchange {
             + otherHolders.compactMap { holder in
                 shares.promises[holder.node].flatMap { holder.replica == nil ? nil : (node: holder.node, until: $0) }
             }).sorted { $0.until.monotonicMilliseconds > $1.until.monotonicMilliseconds }
+        // The promises are ordered latest first, so the lease ends with the one that completes a majority.
         if isFounder || ownHolder?.isAdmitted == true,
             let last = promises.indices.first(where: { holders.hasMajority(of: promises[...$0].map(\.node)) })
         {
@@ -247,6 +251,8 @@ extension QuotaExchange {
             let agreeing = present.compactMap { $0.replica.flatMap { network.downstream(from: $0) } }.filter { link in
                 link.receiving.announcedCounted?.contains { network.members.current($0)?.node == holder.node } == false
             }
+            // A member that still counts the node could renew its lease, so the wait begins when none does. The members
+            // must be a majority, or the node could get its lease from the others.
             guard agreeing.count == present.count, !network.membership.isOut,
                 isOff || holders.hasMajority(of: present.map(\.node) + [nodeID])
             else { continue }

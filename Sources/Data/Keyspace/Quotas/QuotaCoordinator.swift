@@ -184,21 +184,35 @@ public final class QuotaCoordinator: Sendable {
 }
 
 /// Fault injection: each flag disables one rule, so that tests can show that it is needed. Debug builds only.
+/// `Cluster/Quotas.md` gives the schedule that exceeds a limit without each rule.
 public struct QuotaFaults: OptionSet, Sendable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
+    /// A node transfers tokens that it has spent in the current period.
     public static let givesSpentTokens = QuotaFaults(rawValue: 1 << 0)
+    /// A transfer is sent before it is on the donor's disk.
     public static let sendsTransfersUnsynced = QuotaFaults(rawValue: 1 << 1)
+    /// A node that has lost its meters in a crash spends at once.
     public static let noRestAfterCrash = QuotaFaults(rawValue: 1 << 2)
+    /// A period is not stretched for the drift of the clocks.
     public static let noDriftMargin = QuotaFaults(rawValue: 1 << 3)
+    /// A new member or holder spends before all others have reduced their shares.
     public static let admitsNewcomerAtOnce = QuotaFaults(rawValue: 1 << 4)
+    /// A node spends rates without a lease from a majority.
     public static let noIsolation = QuotaFaults(rawValue: 1 << 5)
+    /// An expelled node is retired before its lease has ended.
     public static let retiresAtOnce = QuotaFaults(rawValue: 1 << 6)
+    /// A reply does not wait until its spending is on disk.
     public static let repliesUnsynced = QuotaFaults(rawValue: 1 << 7)
+    /// Fixed windows follow the wall clock instead of the partition's hybrid clock.
     public static let cutsWindowsByWall = QuotaFaults(rawValue: 1 << 8)
+    /// A node leaves nothing unused for what others have spent or transferred beyond their shares.
     public static let ignoresDebts = QuotaFaults(rawValue: 1 << 9)
+    /// The share of a retired node passes on at once, not one period later.
     public static let inheritsUnrested = QuotaFaults(rawValue: 1 << 10)
+    /// A node that has lost its disk keeps its budgets, and spends its rates at once.
     public static let trustsEmptyDisk = QuotaFaults(rawValue: 1 << 11)
+    /// The ledger of a deleted budget is removed without being marked first.
     public static let forgetsBudgetsAtOnce = QuotaFaults(rawValue: 1 << 12)
 }

@@ -195,6 +195,8 @@ public struct QuotaHandle {
             share.left -= spent(by: holding.owner.node, ledger)
             let booked =
                 rule.kind == .budget ? 0 : ledger.booking(of: holding.owner.node)?.spent(at: slowestMilliseconds) ?? 0
+            // A join shrinks every share, so a node may have spent or transferred more than it now owns. The limit
+            // holds only if the others leave that much unused.
             if !roster.faults.contains(.ignoresDebts) {
                 share.debtParts += max(rule.leastParts(forTokens: booked) - holding.parts, 0)
             }
