@@ -78,6 +78,8 @@ public struct BackupTimeline {
         for later in self.backups.sorted(by: { $0.fromUnixMilliseconds < $1.fromUnixMilliseconds })
         where !forks.contains(where: { $0.later.node == later.node }) {
             let start = startUnixMilliseconds(of: later)
+            // A rival is a backup of the same node that began first and was still being sent after this one began, by
+            // more than the clocks can explain. It does not count if one of the two continues the other.
             let rival = self.backups.first { earlier in
                 earlier.node == later.node && earlier.id != later.id && earlier.sequence + later.sequence > 0
                     && earlier.untilUnixMilliseconds - start > Self.uncertainty(of: earlier, later)

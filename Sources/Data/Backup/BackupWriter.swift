@@ -135,6 +135,7 @@ public struct BackupWriter {
         index.keyspaceSnapshots = directory.keyspaceSnapshots
         let now = shipment.monotonicMilliseconds
         index.runningMilliseconds += now - (exchange(&lastShipmentMilliseconds, with: now) ?? now)
+        // The index is written last, so that it never lists an object that the store has not received.
         try index.write(to: store, keys: keys)
         hasStoredIndex = true
     }

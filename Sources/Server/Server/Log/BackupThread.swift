@@ -244,6 +244,7 @@ final class BackupThread {
             signing: keyPath.isEmpty ? nil : KeyPair(text: try Files.firstLine(of: keyPath)))
         // The directory may have been found to be rolled back during this turn.
         noteLostHistory()
+        // After a rollback the files look continuous but lack writes, so the new backup must not reach back.
         let isInterrupted = if case .interrupted = state { !ServerFaults.claimsLostHistory.isInjected } else { false }
         var next = try BackupWriter(
             index, of: dataPath, after: isInterrupted ? nil : previous, scope: observeScope(), to: upkeep.store,
@@ -298,6 +299,8 @@ final class BackupThread {
             guard time > current.index.untilUnixMilliseconds - 1000 else {
                 throw BackupFailure.damaged("the clock has been set back")
             }
+            // The shipment claims every write that was acknowledged before `time`. So the clock is read first, then the
+            // log catches up, and only then are the files listed.
             guard log?.awaitFiles(of: node, timeoutMilliseconds: 30_000) == true else {
                 throw BackupFailure.unavailable("the latest writes have not reached this node's disk")
             }
