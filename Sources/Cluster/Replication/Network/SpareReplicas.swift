@@ -145,6 +145,8 @@ final class SpareReplicas: PeerProtocol {
     private func finishPass(after first: [Replica: Answer]?, _ now: Moment) {
         guard let first else { return ask(asked, .collecting(first: answers), now) }
         let isSameCluster = others.elementsEqual(asked) { $0.replica == $1.replica && $0.incarnation == $1.incarnation }
+        // An id that moved between two members during a pass may be in no answer. Unchanged marks show that no member
+        // has received a gift between its two answers.
         if isSameCluster, first.allSatisfy({ answers[$0.key]?.giftMark == $0.value.giftMark }) {
             spares = wanted.union(spares).filter(isAvailable).sorted()
         }
@@ -192,6 +194,7 @@ final class SpareReplicas: PeerProtocol {
         let getsHalf = supplied.insert(node).inserted || link.isPeerDurable
         let gift = Array(spares.prefix(getsHalf ? (spares.count + 1) / 2 : 1))
         network.spares.removeFirst(gift.count)
+        // The ids leave this disk before they are sent. Otherwise two nodes would own them after a restart.
         if !faults.contains(.keepsGivenSpares) { network.keepCluster() }
         link.send(.spares(.gift(gift)))
     }

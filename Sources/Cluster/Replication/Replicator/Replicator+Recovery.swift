@@ -180,6 +180,8 @@ extension Replicator {
         let mayHaveWritten =
             hasWritten || recovery.hadPeers || network.formation.hasJoined || isKnownUnderAnotherIncarnation
         var next: Replica?
+        // A silent peer may have a write that this disk has lost. Another write under the same id would hide it for
+        // good, because the version vector would then cover it.
         if needsNewName || !isSure && !recovery.isWhole && mayHaveWritten {
             next = takeSpare()
             if next == nil, network.hasEverMet { return reportLackOfSpares(now) }
@@ -220,6 +222,8 @@ extension Replicator {
         if replica == former || node.backlog.log == nil, recovery.open() { recoveryGate = nil }
         // If the disk had all local writes, so does the stream.
         if recovery.isWhole { return }
+        // Writes that came back as states are not in the stream. A peer that resumed at or before their place would
+        // accept the next fence without them, so it has to compare version vectors instead.
         recovery.resumableFrom = node.backlog.end + (recovery.disk == .lacking ? 1 : 0)
         if faults.contains(.resumesPastRecoveredWrites) { recovery.resumableFrom = node.backlog.end }
         for link in network.upstreams { scheduleVersionReport(link) }

@@ -33,6 +33,7 @@ extension Replicator {
         let position = node.backlog.end
         network.pace.flush(upTo: position)
         if isLarge { reviewMembers() } else { recount() }
+        // Peers discard history up to what this node announces, so it announces only what a crash cannot undo.
         let durablePosition = faults.contains(.announcesUnsynced) ? nil : node.backlog.log?.durablePosition
         let (announced, announcedCut) = announcing.advance(
             fences: fences, of: replica, cut: min(stability.cut, adoptedCut), at: position,
