@@ -174,6 +174,7 @@ struct MoveReview<Locking: PartitionLocking> {
             return false
         }
         let phase = holder.link?.receiving.question.theirs?[partition]
+        // A leaving holder does not count, or holders with different plans could each drop in favour of the others.
         return phase == .confirmed || phase == .leaving && faults.contains(.countsLeavingHolders)
     }
 
@@ -193,6 +194,8 @@ struct MoveReview<Locking: PartitionLocking> {
             leaving.sinceMilliseconds[partition] = max(clock, latestOwn.unixMilliseconds)
             return false
         }
+        // The settle cut also waits for a member that has just taken the partition, because that member's cut is
+        // paused. This node's own cut could pass while the new holder still needs writes from this copy.
         let passed = faults.contains(.dropsAtOwnCut) ? replicator.stability.cut : replicator.stability.settleCut
         guard
             (passed.unixMilliseconds > since || faults.contains(.dropsAtOnce)) && !isSending

@@ -265,6 +265,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         if !faults.contains(.actsBeforeDisk) { network.actions.append(.syncLog) }
     }
 
+    /// Stops the cut and the announced fences. The node's fences cover writes that an unconfirmed partition may lack,
+    /// and a deletion under a later cut would remove those writes without having seen them.
     private func pause() {
         guard !faults.contains(.neverPauses) else { return }
         replicator.announcing.pausedFences = replicator.fences

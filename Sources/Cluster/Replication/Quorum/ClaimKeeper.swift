@@ -186,6 +186,7 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
             writingBack.polls[partition] = nil
             results[partition] = (electorate, node.backlog.end)
         }
+        // The vote or the release vouches for the writes that the read has fetched, so a crash must not lose them.
         guard let result = results[partition], replicator.isDurable(result.position) else { return }
         if isEarning { return change(ownKey, partition, to: .voting) }
         if writingBack.polls[partition] == nil {
@@ -209,6 +210,8 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     }
 
     private func hasRead(_ poll: QuorumRound.Poll, of partition: Int, isEarning: Bool) -> Bool {
+        // With the answers of the whole region, this node has every write that still exists there, and every member
+        // knows its claim. No quorum is needed then, so a partition without voters can get some.
         if poll.asked.allSatisfy(poll.hasCaughtUp) { return true }
         guard poll.electorate.admits(polls.tally(poll, of: partition), writes: false) else { return false }
         return !isEarning || poll.electorate.mayAddVoter { $0 == replica || poll.hasCaughtUp(with: $0) }

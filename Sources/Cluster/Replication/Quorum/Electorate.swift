@@ -1,7 +1,16 @@
 /// The claims on one partition in a region, and the rules by which their members form a quorum.
 ///
-/// A quorum write is on `majority` voters. So a reader has met one of them if fewer than `majority` claims are silent. It
-/// knows all claims because it hears more than a minority of voters, one of which has heard of each new voter.
+/// A read sees every quorum write that was acknowledged before it began, for three reasons:
+///
+/// - The write is on `majority` voters. The reader leaves fewer than `majority` seats silent, so it has the answer of
+///   one of them, provided that it knows their seats.
+/// - The reader knows every voter's seat. A copy earns its vote by a read that reports its claim to all but at most
+///   `copies - majority` present seats. The reader hears more voters than that, and each answer follows its sender's
+///   member table, so one of them passes the claim on.
+/// - No seat disappears with a write. A seat that may have lost writes counts as silent, until it has earned its vote
+///   again or its writes are on the other voters; see `ClaimKeeper`.
+///
+/// Placement.md has the schedule that breaks without each rule.
 import A2Base
 import A2PeerWire
 
@@ -41,6 +50,7 @@ struct Electorate: Equatable {
         var tally = Tally()
         for seat in seats {
             if seat.state == .ended, faults.contains(.ignoresEndedClaims) { continue }
+            // An ended or reopened seat may have lost a write that it acknowledged, so even its answer proves nothing.
             guard seat.state != .ended, seat.state != .reopened, let phase = phase(seat.replica) else {
                 tally.silentCount += 1
                 continue
@@ -50,13 +60,15 @@ struct Electorate: Equatable {
         return tally
     }
 
-    /// A write runs only if enough voters have answered to acknowledge it.
+    /// Whether a command may run. Too few seats are silent to hide a write, and enough voters have answered that one
+    /// knows of every new seat. A write also needs enough voters to acknowledge it.
     func admits(_ tally: Tally, writes: Bool) -> Bool {
         tally.silentCount < majority && tally.voterCount > copies - majority
             && (!writes || tally.voterCount >= majority)
     }
 
-    /// Whether the members that are not heard are too few to read by themselves. One of two copies is not.
+    /// Whether a new copy may vote. The unheard members do not know of its claim, so they must be too few to read by
+    /// themselves. With two copies a single voter can read, so every present seat has to be heard.
     func mayAddVoter(isHeard: (Replica) -> Bool) -> Bool {
         seats.count { $0.isPresent && !isHeard($0.replica) } <= copies - majority
             || faults.contains(.votesBesideLoneReader)

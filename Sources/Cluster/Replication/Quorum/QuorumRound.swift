@@ -16,6 +16,7 @@ final class QuorumRound {
 
     struct Answer {
         let phase: HoldingPhase
+        /// False if the member may lack writes that it has acknowledged. It then counts as silent.
         let isIntact: Bool
         /// Its version vector, while this node lacks some of those writes.
         var lead: VersionVector?
@@ -57,9 +58,17 @@ final class QuorumRound {
     }
 
     func take(_ answer: QuorumAnswer, from member: Replica, _ now: Moment) {
+        // A write-back lets a claim be released, so the result must survive a crash of the member that answers.
         guard !polls.isEmpty, answer.isDurable || purpose != .writeBack else { return }
         for copy in answer.copies {
             let versions = copy.contents.versions
+            // An answer counts for a partition only if all four hold:
+            // - The round still polls that partition.
+            // - The question was sent after the poll began. An earlier answer may lack a write that was acknowledged
+            //   before the command arrived, or one that was written back from a claim that is released since.
+            // - The member has the result of a write-back. Other polls have an empty result.
+            // - The member was asked, and this is its first answer, or its first intact one. A later answer could only
+            //   add writes to wait for, so under steady writes this node might never catch up.
             guard let poll = polls[copy.contents.partition], answer.round >= poll.firstNumber,
                 versions.covers(poll.result),
                 poll.answers[member].map({ !$0.isIntact && answer.isIntact }) ?? poll.asked.contains(member)

@@ -43,6 +43,7 @@ final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
+    /// Whether this node has every write that it has acknowledged, or its claims already say that it may not.
     private var isIntact: Bool { network.formation.isMember && node[gate: .barred] == nil && !distrustsClaims }
 
     func tally(_ poll: QuorumRound.Poll, of partition: Int) -> Electorate.Tally {

@@ -247,6 +247,7 @@ extension Replicator {
             let known = link.receiving.comparison.finish(), link.receiving.comparison.coversHolding
         else { return }
         if let peer = link.peer { finishDepartures(with: peer.replica) }
+        // A partition that the peer confirmed after its report may have lacked writes that the report's fences cover.
         let confirmedThen = faults.contains(.takesEarlierFences) ? .all : link.receiving.comparison.confirmedAtReport
         guard hasConfirmedAll(link), coversOwnPartitions(confirmedThen) else { return }
         // The peer's own writes were left to its stream, which may be behind or have jumped since. Its own fence comes
