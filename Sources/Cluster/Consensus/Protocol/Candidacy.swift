@@ -75,6 +75,8 @@ final class Candidacy {
         }
         return promises.first { source in
             guard isNoBetter(promises[0], than: source) else { return false }
+            // The candidate's own log may lack a change of voters, after which others have committed without the voters
+            // that it knows.
             let voters = faults.contains(.countsOwnVoters) ? log.configuration : source.promise.configuration
             return voters.isTakeoverQuorum(needsMajority: !faults.contains(.takeoverWithoutMajority)) { voter in
                 promises.contains { $0.promise.voter == voter.id && isNoBetter($0, than: source) }

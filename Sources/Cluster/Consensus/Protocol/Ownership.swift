@@ -157,6 +157,8 @@ final class Ownership {
     /// Holds a batch's messages until the log is committed through `index`, and a later round is answered.
     func hold(_ proposal: Proposal, through index: Int) {
         let faults = context.faults
+        // The current round may have been answered before another owner was elected, and before this batch ran. Only
+        // the next one proves that the batch has read the latest state.
         var awaited = proposal.needsRound && !faults.contains(.repliesWithoutRound) ? round + 1 : 0
         if faults.contains(.countsEarlierRound) { awaited = min(awaited, round) }
         wantsRound = wantsRound || proposal.needsRound
@@ -203,6 +205,7 @@ final class Ownership {
 
     private func advanceCommit() {
         guard log.commit < log.last.index else { return }
+        // The owner sends entries before its own sync, so its copy counts only as far as it is durable.
         let own = context.faults.contains(.acknowledgementBeforeSync) ? log.last.index : log.durableIndex
         // Copies of an older ballot's entry may still be replaced, however many there are.
         var best = max(log.commit, context.faults.contains(.commitsBeforeBarrier) ? 0 : barrierIndex - 1)
@@ -319,6 +322,7 @@ final class Ownership {
 
     func take(_ answer: Accepted, from node: UInt8) {
         guard let follower = follower(node) else { return }
+        // A node with another voter id has lost its folder, and with it the entries that it had acknowledged.
         if follower.voter != answer.voter {
             if follower.voter != nil { probe("a follower answers as another voter") }
             follower.voter = answer.voter

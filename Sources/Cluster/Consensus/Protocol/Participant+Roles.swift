@@ -102,6 +102,8 @@ extension Participant {
     }
 
     private func take(_ proposal: Proposal) {
+        // A batch was computed from the state of its ballot. After that ballot it must not enter the log, and the
+        // runner's state, which has its changes, must be reloaded.
         let owner = proposal.ballot == log.promised && feed.proposes(under: proposal.ballot) ? tenure : nil
         if !proposal.payload.isEmpty {
             if owner == nil { probe("a batch arrives after its ballot is lost") }

@@ -297,6 +297,8 @@ final class Participant {
 
     /// Sends the answers whose contents are durable.
     func sendOwedAnswers() {
+        // A promise that a crash could undo would let the former owner commit. A damaged log would deny entries that
+        // this voter has acknowledged.
         if let node = promiseRecipient, log.lostEnd == nil, log.isSynced || context.faults.contains(.promiseBeforeSync)
         {
             promiseRecipient = nil

@@ -86,6 +86,8 @@ final class VoterChanges {
 
     /// Ends the joint configuration as soon as it is committed.
     func advance() {
+        // A configuration takes effect when it is appended. Until the joint one is committed, the old voters can still
+        // elect an owner without the new ones.
         guard let next = log.configuration.next, ownership.isEstablished,
             log.configurationIndex <= log.commit || context.faults.contains(.leavesJointEarly)
         else { return }
