@@ -32,6 +32,8 @@ public struct ConversionCoordinator {
             state.attempt = report.order.attempt
             state.phase = .copying
         }
+        // A delayed report must not count: one of an earlier attempt could end this attempt, and an overtaken one would
+        // write older copies over newer ones.
         guard state.isUnderWay, report.order.attempt == state.attempt || faults.contains(.ignoresAttempt),
             number > (members[node]?.requestNumber ?? 0)
         else { return false }
@@ -40,6 +42,7 @@ public struct ConversionCoordinator {
         if !report.failure.isEmpty {
             abort(&state, because: "on node \(node) \(report.failure)")
         } else if report.stage == .new, !state.copiers.isEmpty, !faults.contains(.admitsLatecomers) {
+            // A new process has not followed the changes, so a key that was copied and then deleted would survive.
             abort(&state, because: "node \(node) has restarted or joined; try again")
         }
         return state.isUnderWay
@@ -69,6 +72,7 @@ public struct ConversionCoordinator {
         guard state.isUnderWay else { return }
         let since = sinceMilliseconds ?? now
         sinceMilliseconds = since
+        // A joiner may accept writes before the owner has heard of it, but its sponsor's report names it.
         let reported = faults.contains(.ignoresJoiners) ? [] : members.values.flatMap(\.report.members)
         let needed = Set(knownMembers + reported).sorted()
         // The other members report that they are done without having copied anything.

@@ -229,6 +229,7 @@ final class Converter {
             let missing = write(answer.batch)
             report.feed?.sequence += 1
             report.feed?.missing = missing
+            // Only a batch that was requested after the freeze is the last one: clients could write after any other.
             guard answer.batch.isDrained, missing.isEmpty else { return }
             if wasFrozen { reportFrozen() } else { report.stage = .caughtUp }
         }
