@@ -5,58 +5,58 @@
 
 static const unsigned char *const texts[] = {
     (const unsigned char[]){
-#embed "first-cluster.txt" suffix(, 0)
+#embed "first-cluster.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "connections.txt" suffix(, 0)
+#embed "connections.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "monitoring.txt" suffix(, 0)
+#embed "monitoring.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "search.txt" suffix(, 0)
+#embed "search.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "security.txt" suffix(, 0)
+#embed "security.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "kubernetes.txt" suffix(, 0)
+#embed "kubernetes.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "backup.txt" suffix(, 0)
+#embed "backup.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "replace.txt" suffix(, 0)
+#embed "replace.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "partition.txt" suffix(, 0)
+#embed "partition.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "undo.txt" suffix(, 0)
+#embed "undo.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "crashes.txt" suffix(, 0)
+#embed "crashes.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "strong.txt" suffix(, 0)
+#embed "strong.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "spread.txt" suffix(, 0)
+#embed "spread.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "tier.txt" suffix(, 0)
+#embed "tier.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "upgrade.txt" suffix(, 0)
+#embed "upgrade.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "moving-from-redis.txt" suffix(, 0)
+#embed "moving-from-redis.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "two-machines.txt" suffix(, 0)
+#embed "two-machines.md" suffix(, 0)
     },
     (const unsigned char[]){
-#embed "failover.txt" suffix(, 0)
+#embed "failover.md" suffix(, 0)
     },
 };
 

@@ -10,7 +10,7 @@ import Testing
         var root = URL(fileURLWithPath: #filePath)
         for _ in 0..<4 { root.deleteLastPathComponent() }
         let files = try FileManager.default.contentsOfDirectory(atPath: root.path + "/Sources/Tools/Guides")
-        #expect(files.filter { $0.hasSuffix(".txt") }.sorted() == Guide.all.map { $0.name + ".txt" }.sorted())
+        #expect(files.filter { $0.hasSuffix(".md") }.sorted() == Guide.all.map { $0.name + ".md" }.sorted())
     }
 
     @Test("A file without a complete header is refused")
