@@ -46,7 +46,7 @@ enum DebianPackage {
             """
     }
 
-    static func files(manDirectory: String) throws(UsageError) -> [GeneratedFile] {
+    static func files(licensePath: String) throws(UsageError) -> [GeneratedFile] {
         var files: [GeneratedFile] = [
             ("DEBIAN/control", control), ("DEBIAN/conffiles", "/etc/a2/a2.toml\n"),
             ("etc/a2/a2.toml", Settings.generatedConfiguration), ("usr/share/doc/a2/changelog", changelog),
@@ -57,17 +57,13 @@ enum DebianPackage {
             "fish": "fish/vendor_completions.d/a2.fish",
         ]
         files += completions.map { ("usr/share/\($1)", Completions.script(for: $0) ?? "") }
-        func fromSource(_ path: String) -> String? {
-            if let contents = try? Files.read(path) { return String(decoding: contents, as: UTF8.self) }
-            Terminal.printError("a2: cannot read \(path), so the package will lack it; set --man-dir\n")
-            return nil
+        for name in ManualPages.generated {
+            files.append(("usr/share/man/man\(name.suffix(1))/\(name)", ManualPages.page(name) ?? ""))
         }
-        for name in ManualPages.generated + ManualPages.handwritten {
-            guard let text = ManualPages.page(name) ?? fromSource("\(manDirectory)/\(name)") else { continue }
-            files.append(("usr/share/man/man\(name.suffix(1))/\(name)", text))
-        }
-        if let licence = fromSource("\(manDirectory)/../LICENSE") {
-            files.append(("usr/share/doc/a2/copyright", licence))
+        if let license = try? Files.read(licensePath) {
+            files.append(("usr/share/doc/a2/copyright", String(decoding: license, as: UTF8.self)))
+        } else {
+            Terminal.printError("a2: cannot read \(licensePath), so the package will lack it; set --license\n")
         }
         return files
     }

@@ -29,7 +29,7 @@ func generate(_ arguments: ParsedArguments) throws(UsageError) -> Int32 {
         case "helm": HelmChart.files
         case "dashboard": [("dashboard.json", MonitoringFiles.dashboard)]
         case "alerts": [("alerts.yaml", MonitoringFiles.alerts)]
-        case "debian": try DebianPackage.files(manDirectory: arguments.value("man-dir") ?? "man")
+        case "debian": try DebianPackage.files(licensePath: arguments.value("license") ?? "LICENSE")
         case "proto": ProtoFile.served.map { ($0.path, $0.text) }
         default: throw UsageError("generate needs one of: \(arguments.subcommand.operandWords.joined(separator: ", "))")
         }

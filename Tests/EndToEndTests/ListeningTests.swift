@@ -174,10 +174,9 @@ extension EndToEnd {
             _ = try writer.pipeline(["HSET h a 1 b 2", "EXPIRE h 99", "DEL h"].map(words))
             #expect(try (0..<3).map { _ in try listener.receive().leaves.last } == ["hset", "expire", "del"])
 
-            let page = URL(fileURLWithPath: #filePath).appendingPathComponent("../../../man/a2-replication.7")
-                .standardized
-            let program = try String(contentsOf: page, encoding: .utf8).components(separatedBy: ".Bd -literal\n")[1]
-                .components(separatedBy: ".Ed\n")[0]
+            let page = TestEnvironment.packageRoot + "/Sources/Tools/Guides/a2-replication.md"
+            let program = try String(contentsOfFile: page, encoding: .utf8).components(separatedBy: "```python\n")[1]
+                .components(separatedBy: "```")[0]
             let result = try ChildProcess.run(
                 TestEnvironment.pythonWithRedis(), ["-c", program, "\(mesh.node(0).port)", "\(mesh.node(1).port)"])
             #expect(result.output == "100 jobs done\n")

@@ -20,9 +20,9 @@ import Testing
         let texts = SourceTree.swift.filter { file in writers.contains { file.path.hasPrefix($0) } }
             .map { Self.joined($0.text) }
         #expect(texts.count > 10)
-        let page = try #require(SourceTree.all.first { $0.path == "man/a2-replication.7" })
-        let terms = page.lines.drop { $0 != ".Sh DIAGNOSTICS" }.filter { $0.hasPrefix(".It Sy \"") }
-            .map { String($0.dropFirst(8).dropLast()) }
+        let page = try #require(SourceTree.all.first { $0.path == "Sources/Tools/Guides/a2-replication.md" })
+        let terms = page.lines.drop { $0 != "## Diagnostics" }.filter { $0.hasPrefix("- **") }
+            .map { String($0.dropFirst(4).dropLast(2)) }
         #expect(terms.count > 20)
         for term in terms {
             let fragments = Self.fragments(of: term)
@@ -36,8 +36,8 @@ import Testing
 
     @Test("Every test that a2-guarantees(7) cites exists")
     func evidence() throws {
-        let page = try #require(SourceTree.all.first { $0.path == "man/a2-guarantees.7" })
-        let cited = page.text.matches(of: /\.Li (\w+Tests)\/(\w+)/)
+        let page = try #require(SourceTree.all.first { $0.path == "Sources/Tools/Guides/a2-guarantees.md" })
+        let cited = page.text.matches(of: /`(\w+Tests)\/(\w+)/)
         #expect(cited.count > 20)
         for match in cited {
             let files = SourceTree.swift.filter { $0.path.hasSuffix("/\(match.1).swift") }

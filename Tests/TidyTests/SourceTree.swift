@@ -75,8 +75,10 @@ enum SourceTree {
 
     static let swift: [SourceFile] = code.filter(\.isSwift)
 
-    /// The pages that explain the code: Architecture.md, Contributing.md and the README of each group.
-    static let pages: [SourceFile] = all.filter { $0.path.hasPrefix("Sources/") && $0.path.hasSuffix(".md") }
+    /// The pages that explain the code: Architecture.md, Contributing.md and the README of each group. The guides are for users.
+    static let pages: [SourceFile] = all.filter {
+        $0.path.hasPrefix("Sources/") && $0.path.hasSuffix(".md") && !$0.path.hasPrefix("Sources/Tools/Guides/")
+    }
 
     /// Every text file that belongs to the project.
     static let all: [SourceFile] = {

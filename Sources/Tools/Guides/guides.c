@@ -1,4 +1,4 @@
-// Lists the guides in the order of `a2 help guides`. The build tracks embedded files as it tracks headers.
+// Lists the guides and the reference pages in the order of `a2 help`. The build tracks embedded files as it tracks headers.
 #include "Guides.h"
 
 #pragma clang diagnostic ignored "-Wc23-extensions"
@@ -57,6 +57,30 @@ static const unsigned char *const texts[] = {
     },
     (const unsigned char[]){
 #embed "failover.md" suffix(, 0)
+    },
+    (const unsigned char[]){
+#embed "a2-guarantees.md" suffix(, 0)
+    },
+    (const unsigned char[]){
+#embed "a2-limits.md" suffix(, 0)
+    },
+    (const unsigned char[]){
+#embed "a2-changes.md" suffix(, 0)
+    },
+    (const unsigned char[]){
+#embed "a2-replication.md" suffix(, 0)
+    },
+    (const unsigned char[]){
+#embed "a2-durability.md" suffix(, 0)
+    },
+    (const unsigned char[]){
+#embed "a2-undo.md" suffix(, 0)
+    },
+    (const unsigned char[]){
+#embed "a2-grpc.md" suffix(, 0)
+    },
+    (const unsigned char[]){
+#embed "a2-client.md" suffix(, 0)
     },
 };
 

@@ -19,8 +19,8 @@ def publish():
 def write_package():
     for name in "Example", *OWN_TARGETS:
         os.makedirs(f"example/Sources/{name}")
-    page = (ROOT / "man/a2-client.7").read_text()
-    write("example/Sources/Example/main.swift", re.search(r"^(import A2Client.*?)^\.Ed", page, re.M | re.S)[1])
+    page = (ROOT / "Sources/Tools/Guides/a2-client.md").read_text()
+    write("example/Sources/Example/main.swift", re.search(r"^(import A2Client.*?)^```", page, re.M | re.S)[1])
     for name in OWN_TARGETS:
         write(f"example/Sources/{name}/{name}.swift", f"public struct Own{name} {{}}\n")
         write(f"example/Sources/Example/Uses{name}.swift", f"import {name}\n\nfunc use(_: Own{name}) {{}}\n")

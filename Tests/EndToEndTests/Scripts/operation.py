@@ -258,10 +258,11 @@ def system_records():
 
 
 def package():
-    os.symlink(PAGES, "man")
+    os.symlink(PAGES.parent / "LICENSE", "LICENSE")
     assert a2("generate debian --output tree").returncode == 0 and a2("generate debian --output tree").returncode == 1
     assert {page.name.removesuffix(".gz") for page in pathlib.Path("tree/usr/share/man").glob("*/*")} == {page.name for page in PAGES.glob("*.[1-8]")}
-    assert "missing/a2-undo.7" in a2("generate debian --output other --man-dir missing").stderr
+    assert "cannot read missing" in a2("generate debian --output other --license missing").stderr
+    assert os.path.exists("tree/usr/share/doc/a2/copyright")
     for line in "dpkg-deb --root-owner-group -Znone -b tree a2.deb", "dpkg-deb -x a2.deb root", "root/usr/bin/a2 serve --check-config --config root/etc/a2/a2.toml":
         subprocess.run(line.split(), check=True, stdout=subprocess.DEVNULL)
     known = a2("help serve").stdout

@@ -2,7 +2,7 @@
 import pathlib, threading
 from nodes import *
 
-PAGE = pathlib.Path(__file__).resolve().parents[3] / "man/a2-replication.7"
+PAGE = pathlib.Path(__file__).resolve().parents[3] / "Sources/Tools/Guides/a2-replication.md"
 
 
 def cluster(flags=""):
@@ -15,7 +15,7 @@ def cluster(flags=""):
 
 def manual():
     nodes = cluster("--quota-wait 20000")
-    program = PAGE.read_text().split(".Sh QUOTAS")[1].split(".Bd -literal\n")[1].split(".Ed\n")[0]
+    program = PAGE.read_text().split("\n## Quotas\n")[1].split("```python\n")[1].split("```")[0]
     ran = subprocess.run([sys.executable, "-c", program, *(str(node.port) for node in nodes)], capture_output=True, timeout=50)
     assert ran.stdout == b"100 sold, 5 logins\n", ran
 

@@ -46,8 +46,9 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
 @Suite struct ExcuseTests {
     @Test("Each excuse is a sentence of a2-guarantees(7)", arguments: Excuse.allCases)
     func sentence(of excuse: Excuse) throws {
-        let page = try String(contentsOfFile: TestEnvironment.packageRoot + "/man/a2-guarantees.7", encoding: .utf8)
-        #expect(page.split(separator: "\n").joined(separator: " ").contains(excuse.sentence))
+        let path = TestEnvironment.packageRoot + "/Sources/Tools/Guides/a2-guarantees.md"
+        let page = try String(contentsOfFile: path, encoding: .utf8)
+        #expect(page.split(whereSeparator: \.isWhitespace).joined(separator: " ").contains(excuse.sentence))
     }
 
     @Test("An excuse ends at its node, its partitions, its policy and its period", arguments: Excuse.allCases)

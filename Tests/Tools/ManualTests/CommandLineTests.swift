@@ -57,10 +57,10 @@ import Testing
         #expect(status == 0)
     }
 
-    @Test("Every page in man/ is listed as generated or as written by hand", .blocking)
+    @Test("Every page in man/ is generated", .blocking)
     func listed() throws {
         let names = try #require(printed("ls '\(Self.root)/man'")).split(separator: "\n").map(String.init)
-        #expect(Set(names.filter { !$0.hasSuffix(".svg") }) == Set(ManualPages.generated + ManualPages.handwritten))
+        #expect(Set(names.filter { !$0.hasSuffix(".svg") }) == Set(ManualPages.generated))
     }
 
     @Test("a2-commands(7) lists every command")

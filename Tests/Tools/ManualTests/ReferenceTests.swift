@@ -14,7 +14,7 @@ import Testing
     }
 
     private static func topics(in text: String) -> [String] {
-        text.matches(of: /a2 help\s+([a-z][a-z-]*)/).map { String($0.1) }
+        text.matches(of: /a2 help\s+([a-z][a-z0-9-]*)/).map { String($0.1) }
     }
 
     @Test("Every page and every topic of a2 help that is referred to exists", .longRunning)
@@ -25,7 +25,7 @@ import Testing
             let names = try FileManager.default.subpathsOfDirectory(atPath: "\(root)/\(folder)")
             paths += names.map { "\(folder)/\($0)" }
         }
-        let known = Set(ManualPages.generated + ManualPages.handwritten)
+        let known = Set(ManualPages.generated)
         var count = 0
         for path in paths {
             // A folder has no text.

@@ -1,4 +1,4 @@
-// The text files of this folder, embedded in the binary. Sources/Tools/README.md describes their format.
+// The Markdown files of this folder, embedded in the binary. Sources/Tools/README.md describes their format.
 #pragma once
 
 #include <stddef.h>

@@ -11,7 +11,8 @@ extension Subcommand {
             CommandFlag(
                 "output", letter: "o", value: "DIR", formerly: "out",
                 "Write into this directory instead of standard output. Never overwrites a file."),
-            CommandFlag("man-dir", value: "DIR", "For debian: the man directory of a2's source. Default: ./man."),
+            CommandFlag(
+                "license", value: "FILE", formerly: "man-dir", "For debian: the licence of a2. Default: ./LICENSE."),
             CommandFlag("region", value: "REGION", "For kubernetes: the region of this file. Default: the first."),
             CommandFlag("regions", value: "LIST", "For kubernetes: all regions, in the same order for each file."),
             CommandFlag("domain", value: "DOMAIN", "For kubernetes in several regions: nodes are a2-ID.DOMAIN."),

@@ -1,84 +1,136 @@
-/// A guide to one task. `a2 help NAME` prints it, a2-guide-NAME(7) is generated from it, and a test runs its commands.
+/// A Markdown file of `Sources/Tools/Guides`. `a2 help NAME` prints it, and its manual page is generated from it.
 ///
-/// Each guide is a text file in `Sources/Tools/Guides`, whose format is in `Sources/Tools/README.md`.
+/// It is a guide to one task, whose sessions a test runs, or a reference page such as a2-limits(7).
 import A2Guides
+import A2Options
 
 public struct Guide: Sendable {
+    /// That of a reference page begins with "a2-".
     public let name: String
     /// In lower case, without a full stop.
     public let summary: String
-    let text: String
-    /// Such as "a2-cluster(1)".
-    let seeAlso: [String]
+    private let body: Substring
 
-    public static let all: [Guide] = {
+    private static let files: [Guide] = {
         var files: [String] = []
         while let file = a2_guide_text(files.count) { files.append(String(cString: file)) }
         return files.compactMap(Guide.init)
     }()
 
-    /// Nil unless the file begins with the three fields and a blank line.
+    /// The guides to tasks.
+    public static let all = files.filter { !$0.isReference }
+
+    static let references = files.filter(\.isReference)
+
+    /// Nil unless the file begins with the title "# NAME: SUMMARY".
     init?(file: String) {
-        var lines = file.split(separator: "\n", omittingEmptySubsequences: false)[...]
-        func field(_ label: String) -> String? {
-            guard let line = lines.popFirst(), line.hasPrefix(label) else { return nil }
-            return String(line.dropFirst(label.count))
-        }
-        guard let name = field("name: "), let summary = field("summary: "), let pages = field("see also: "),
-            lines.popFirst() == ""
-        else { return nil }
-        self.name = name
-        self.summary = summary
-        seeAlso = pages.split { $0 == "," || $0 == " " }.map(String.init)
-        text = lines.joined(separator: "\n")
+        let title = file.prefix { $0 != "\n" }
+        guard title.hasPrefix("# "), let colon = title.firstIndex(of: ":") else { return nil }
+        name = String(title[..<colon].dropFirst(2))
+        summary = String(title[colon...].dropFirst(2))
+        body = file[title.endIndex...]
     }
 
-    public static func named(_ name: String) -> Guide? { all.first { $0.name == name } }
+    public static func named(_ name: String) -> Guide? { files.first { $0.name == name } }
 
-    var pageName: String { "a2-guide-\(name).7" }
+    private var isReference: Bool { name.hasPrefix("a2-") }
 
-    private enum Block {
-        case heading(String)
-        case paragraph(String)
-        case session([Substring])
+    private var title: String { isReference ? name : "a2-guide-" + name }
+
+    var pageName: String { title + ".7" }
+
+    /// The word after `a2 help`. A reference page keeps its prefix only where a guide or a subcommand has its name.
+    var topic: String {
+        let short = isReference ? String(name.dropFirst(3)) : name
+        return Self.named(short) == nil && Subcommand.named(short) == nil ? short : name
     }
 
-    private var blocks: [Block] {
-        let groups = text.split(separator: "\n", omittingEmptySubsequences: false).split(whereSeparator: \.isEmpty)
-        return groups.map { lines in
-            if lines.allSatisfy({ $0.hasPrefix("    ") }) { return .session(lines.map { $0.dropFirst(4) }) }
-            let joined = lines.joined(separator: " ")
-            return joined.hasPrefix("# ") ? .heading(String(joined.dropFirst(2))) : .paragraph(joined)
-        }
-    }
+    // MARK: Help
 
     var help: String {
-        let parts = blocks.map { block in
-            switch block {
-            case .heading(let title): title.uppercased()
-            case .paragraph(let words): Help.wrapped(words, width: 80)
-            case .session(let lines): lines.map { "    " + $0 }.joined(separator: "\n")
-            }
+        var text = "\(name): \(summary)"
+        var followsItem = false
+        for block in MarkdownBlock.parse(body) {
+            let isInList = block.isInList
+            text += (followsItem && isInList ? "\n" : "\n\n") + Self.help(for: block)
+            if case .item = block { followsItem = true } else { followsItem = false }
         }
-        let related = Help.wrapped("See also: " + seeAlso.joined(separator: ", "), width: 80)
-        return (["\(name): \(summary)"] + parts + [related]).joined(separator: "\n\n") + "\n"
+        return text + "\n"
     }
 
+    /// Only sessions are indented by four spaces, by which the test that runs them finds them.
+    private static func help(for block: MarkdownBlock) -> String {
+        switch block {
+        case .heading(let title): title.uppercased()
+        case .subheading(let title): title
+        case .paragraph(let words): wrapped(words, after: "")
+        case .item(_, let marker, let words): wrapped(words, after: marker + " ")
+        case .continuation(let words): wrapped(words, after: "  ")
+        case .session(let lines): lines.map { "    " + $0 }.joined(separator: "\n")
+        case .example(let lines): lines.map { $0.isEmpty ? "" : "  \($0)" }.joined(separator: "\n")
+        }
+    }
+
+    private static func wrapped(_ words: String, after margin: String) -> String {
+        let lines = Help.wrapped(MarkdownBlock.inline(words), width: 80 - margin.count).split(separator: "\n")
+        return margin + lines.joined(separator: "\n" + String(repeating: " ", count: margin.count))
+    }
+
+    // MARK: The manual page
+
     var page: String {
-        var page = Mdoc.head("a2-guide-" + name, "7", Mdoc.text(summary)) + ".Sh DESCRIPTION\n"
-        var followsHeading = true
-        for block in blocks {
+        let label = "See also: "
+        var page = Mdoc.head(title, "7", Mdoc.text(summary)) + ".Sh DESCRIPTION\n"
+        var list: MarkdownBlock.ListKind?
+        // mdoc rejects a paragraph break after a heading or a term.
+        var gap = ""
+        for block in MarkdownBlock.parse(body) {
+            if list != nil, !block.isInList {
+                page += ".El\n"
+                list = nil
+            }
             switch block {
             case .heading(let title): page += ".Sh \(title.uppercased())\n"
-            case .paragraph(let words): page += (followsHeading ? "" : ".Pp\n") + Mdoc.text(words) + "\n"
-            case .session(let lines):
-                let escaped = lines.map {
-                    "\\&" + $0.map { $0 == "\\" ? "\\e" : String($0).mdocEscaped }.joined() + "\n"
-                }
-                page += ".Bd -literal -offset indent\n" + escaped.joined() + ".Ed\n"
+            case .subheading(let title): page += ".Ss \(title)\n"
+            case .paragraph(let words) where words.hasPrefix(label):
+                let pages = MarkdownBlock.inline(words).dropFirst(label.count).split { $0 == "," || $0 == " " }
+                page += Mdoc.seeAlso(pages.map(String.init))
+            case .paragraph(let words), .continuation(let words): page += gap + Self.mdocText(words)
+            case .session(let lines), .example(let lines): page += Mdoc.literal(lines)
+            case .item(let kind, _, let words):
+                if list != kind { page += (list == nil ? "" : ".El\n") + Self.listStart(kind, gap: gap) }
+                list = kind
+                let term = Mdoc.argument(MarkdownBlock.inline(words)).mdocEscaped
+                page += kind == .terms ? ".It Sy \(term)\n" : ".It\n" + Self.mdocText(words)
             }
-            if case .heading = block { followsHeading = true } else { followsHeading = false }
+            switch block {
+            case .heading, .subheading, .item(.terms, _, _): gap = ""
+            default: gap = ".Pp\n"
+            }
         }
-        return page + Mdoc.seeAlso(seeAlso)
+        return page + (list == nil ? "" : ".El\n")
+    }
+
+    private static func listStart(_ kind: MarkdownBlock.ListKind, gap: String) -> String {
+        switch kind {
+        case .bullets: gap + ".Bl -bullet -compact\n"
+        case .numbers: ".Bl -enum\n"
+        case .terms: ".Bl -tag -width Ds\n"
+        }
+    }
+
+    /// Control characters mark the changes of font at first, because `Mdoc.text` would escape their backslashes.
+    private static func mdocText(_ words: String) -> String {
+        let marked = Mdoc.text(MarkdownBlock.inline(words, start: "\u{2}", end: "\u{3}"))
+        return marked.map { $0 == "\u{2}" ? "\\fB" : $0 == "\u{3}" ? "\\fR" : String($0) }.joined() + "\n"
+    }
+}
+
+extension MarkdownBlock {
+    fileprivate var isInList: Bool {
+        switch self {
+        case .item, .continuation: true
+        default: false
+        }
     }
 }

@@ -18,6 +18,9 @@ public enum Help {
             Guides, shown by a2 help NAME:
             \(guides)
 
+            Reference pages, shown in the same way:
+            \(columns(Guide.references.map { ($0.topic, $0.summary) }))
+
             Examples:
             \(columns([
                 ("a2 demo", "try three regions on this machine"),
@@ -64,11 +67,13 @@ public enum Help {
     public static func text(forWords words: [String]) throws(UsageError) -> String {
         guard let name = words.first else { return overview }
         // A subcommand that shares its name with a guide still has --help.
-        if words.count == 1, let guide = Guide.named(name) { return guide.help }
+        if words.count == 1, let guide = Guide.named(name) ?? Guide.references.first(where: { $0.topic == name }) {
+            return guide.help
+        }
         guard let subcommand = Subcommand.named(name) else {
             if name == "guides" { return guides + "\n" }
             if let rule = FindingRule.all.first(where: { $0.code.description == name }) { return text(for: rule) }
-            if (ManualPages.handwritten + ManualPages.generated).contains("a2-\(name).7") {
+            if ManualPages.generated.contains("a2-\(name).7") {
                 return "This topic is a manual page: man a2-\(name)\n"
             }
             let hint = ParsedArguments.didYouMean(name, topics)
@@ -84,7 +89,8 @@ public enum Help {
     }
 
     static var topics: [String] {
-        Subcommand.visible.map(\.name) + Guide.all.map(\.name) + FindingRule.all.map(\.code.description)
+        Subcommand.visible.map(\.name) + (Guide.all + Guide.references).map(\.topic)
+            + FindingRule.all.map(\.code.description)
     }
 
     private static func text(for rule: FindingRule) -> String {

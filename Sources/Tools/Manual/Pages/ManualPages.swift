@@ -1,19 +1,15 @@
-/// The manual pages that are generated from the tables of options and commands. The output is checked in.
+/// The manual pages, generated from the guides and from the tables of options and commands. The output is checked in.
 import A2Admin
 import A2Bench
 import A2Console
 import A2Options
 
 public enum ManualPages {
-    /// Written by hand in man/. The binary does not contain them, so that an edit compiles nothing.
-    public static let handwritten = [
-        "a2-changes.7", "a2-client.7", "a2-durability.7", "a2-grpc.7", "a2-guarantees.7", "a2-limits.7",
-        "a2-replication.7", "a2-undo.7",
-    ]
-
     public static let generated =
         ["a2.1"] + tools.filter { !$0.isHidden }.map { "a2-\($0.name).1" }
-        + ["a2-serve.8", "a2.toml.5", "a2-commands.7", "a2-health.7", "a2-switching.7"] + Guide.all.map(\.pageName)
+        + ["a2-serve.8", "a2.toml.5", "a2-commands.7", "a2-health.7", "a2-switching.7"] + guides.map(\.pageName)
+
+    private static let guides = Guide.all + Guide.references
 
     private static let tools = [
         Subcommand.demo, .status, .console, .top, .undo, .bench, .backup, .snapshot, .migrate, .inspect, .report,
@@ -33,7 +29,7 @@ public enum ManualPages {
         case "a2.toml.5": configuration
         default:
             tools.first { name == "a2-\($0.name).1" }.map(ToolPages.page)
-                ?? Guide.all.first { $0.pageName == name }?.page
+                ?? guides.first { $0.pageName == name }?.page
         }
     }
 
@@ -58,7 +54,7 @@ public enum ManualPages {
         text += ".Sh EXIT STATUS\nAll subcommands use these exit statuses:\n.Bl -tag -width Ds -compact\n"
         for (status, meaning) in ExitStatus.meanings { text += ".It \(status)\n\(Mdoc.text(meaning))\n" }
         text += ".El\n.Sh EXAMPLES\n" + Mdoc.examples(Subcommand.visible.flatMap { $0.examples.prefix(2) })
-        let pages = (generated + handwritten).filter { $0 != "a2.1" }
+        let pages = generated.filter { $0 != "a2.1" }
         return text
             + Mdoc.seeAlso(pages.map { "\($0.dropLast(2))(\($0.suffix(1)))" })
     }

@@ -34,6 +34,11 @@ enum Mdoc {
         return "\"" + escaped + "\""
     }
 
+    static func literal(_ lines: [Substring]) -> String {
+        let escaped = lines.map { "\\&" + $0.map { $0 == "\\" ? "\\e" : String($0).mdocEscaped }.joined() + "\n" }
+        return ".Bd -literal -offset indent\n" + escaped.joined() + ".Ed\n"
+    }
+
     /// A sentence as the short description of a page.
     static func phrase(_ sentence: String) -> String {
         let first = sentence.first.map { $0.lowercased() } ?? ""
