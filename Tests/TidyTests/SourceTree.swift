@@ -75,15 +75,16 @@ enum SourceTree {
 
     static let swift: [SourceFile] = code.filter(\.isSwift)
 
-    /// The pages that explain the code: Architecture.md, Contributing.md and the README of each group. The guides are for users.
-    static let pages: [SourceFile] = all.filter {
-        $0.path.hasPrefix("Sources/") && $0.path.hasSuffix(".md") && !$0.path.hasPrefix("Sources/Tools/Guides/")
+    /// The pages that explain the code: Architecture.md, CONTRIBUTING.md and the README of each group. The guides are for users.
+    static let pages: [SourceFile] = all.filter { file in
+        file.path.hasSuffix(".md") && ["Sources/", ".github/"].contains(where: file.path.hasPrefix)
+            && !file.path.hasPrefix("Sources/Tools/Guides/")
     }
 
     /// Every text file that belongs to the project.
     static let all: [SourceFile] = {
         var paths = ["Package.swift", "README.md", "LICENSE", ".gitignore"]
-        for folder in ["Sources", "Tests", "completions", "man", ".ci"] {
+        for folder in ["Sources", "Tests", "completions", "man", ".ci", ".github"] {
             let found = FileManager.default.enumerator(atPath: "\(root)/\(folder)")
             while let name = found?.nextObject() as? String {
                 // Caches and backup files are not part of the project.

@@ -21,7 +21,7 @@ import Testing
     func targets() throws {
         let root = TestEnvironment.packageRoot
         var paths = ["README.md"]
-        for folder in ["Sources", "man"] {
+        for folder in ["Sources", "man", ".github"] {
             let names = try FileManager.default.subpathsOfDirectory(atPath: "\(root)/\(folder)")
             paths += names.map { "\(folder)/\($0)" }
         }
