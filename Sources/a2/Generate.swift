@@ -14,7 +14,7 @@ func generate(_ arguments: ParsedArguments) throws(UsageError) -> Int32 {
     let files: [GeneratedFile] =
         switch kind {
         case "unit": [("a2.service", try ServiceUnit.text(executable: ProcessFacts.executablePath, flags: []))]
-        case "dockerfile": [("Dockerfile", ContainerFiles.dockerfile)]
+        case "dockerfile": [("Dockerfile", ContainerFiles.dockerfile(for: .linked))]
         case "compose": [("compose.yaml", ContainerFiles.compose)]
         case "kubernetes":
             [

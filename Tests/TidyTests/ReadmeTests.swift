@@ -41,9 +41,9 @@ import Testing
         }
     }
 
-    @Test("Contributing.md writes the configuration to a file that a2 reads")
+    @Test("The guide to installing writes the configuration to a file that a2 reads")
     func configurationPath() throws {
-        let page = try #require(SourceTree.pages.first { $0.path == ".github/CONTRIBUTING.md" })
+        let page = try #require(SourceTree.all.first { $0.path == "Sources/Tools/Guides/install.md" })
         let line = try #require(page.lines.first { $0.contains("--generate-config >") })
         let path = try #require(line.split(separator: " ").first { $0.hasSuffix(".toml") })
         let loading = try #require(SourceTree.swift.first { $0.path.hasSuffix("/SettingsLoading.swift") })

@@ -5,6 +5,9 @@
 
 static const unsigned char *const texts[] = {
     (const unsigned char[]){
+#embed "install.md" suffix(, 0)
+    },
+    (const unsigned char[]){
 #embed "first-cluster.md" suffix(, 0)
     },
     (const unsigned char[]){

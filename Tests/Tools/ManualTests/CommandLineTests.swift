@@ -1,4 +1,4 @@
-/// The command line, and the generated completions and manual pages that are checked in.
+/// The command line, and the generated completions, manual pages and deployment files that are checked in.
 import A2Admin
 import A2Bench
 import A2Commands
@@ -17,14 +17,24 @@ import Testing
 
     private static let generated =
         ["completions/a2.bash", "completions/_a2", "completions/a2.fish"]
-        + ManualPages.generated.map { "man/" + $0 }
+        + ManualPages.generated.map { "man/" + $0 } + deployment.keys.sorted()
+
+    /// The Dockerfile is that for Debian 13 on every machine, and the unit is that of the package.
+    private static let deployment: [String: String] = {
+        let files: [(path: String, text: String)] =
+            HelmChart.files.map { ("chart/" + $0.path, $0.text) } + [
+                ("Dockerfile", ContainerFiles.dockerfile(for: .trixie)),
+                ("a2.service", (try? ServiceUnit.text(executable: "/usr/bin/a2", flags: [])) ?? ""),
+            ]
+        return Dictionary(uniqueKeysWithValues: files.map { ("Sources/Tools/Deployment/" + $0.path, $0.text) })
+    }()
 
     private static func render(_ path: String) -> String? {
         switch path {
         case "completions/a2.bash": Completions.script(for: "bash")
         case "completions/_a2": Completions.script(for: "zsh")
         case "completions/a2.fish": Completions.script(for: "fish")
-        default: ManualPages.page(String(path.dropFirst(4)))
+        default: deployment[path] ?? ManualPages.page(String(path.dropFirst(4)))
         }
     }
 
@@ -34,7 +44,7 @@ import Testing
         return read(file)
     }
 
-    @Test("The checked-in completions and pages are current; A2_REWRITE=1 writes them", arguments: generated)
+    @Test("The generated files that are checked in are current; A2_REWRITE=1 writes them", arguments: generated)
     func current(_ path: String) throws {
         let text = try #require(Self.render(path))
         if getenv("A2_REWRITE") != nil {

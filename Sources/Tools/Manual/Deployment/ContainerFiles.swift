@@ -2,14 +2,16 @@
 import A2Options
 
 public enum ContainerFiles {
-    public static let dockerfile = #"""
+    public static func dockerfile(for debian: DebianRelease) -> String {
+        #"""
         # Next to a binary from `swift build -c release --static-swift-stdlib`:  docker build -t a2:\#(Version.number) .
-        FROM debian:\#(DebianRelease.linked.number)-slim
+        # The binary must be built on this release of Debian. `a2 generate dockerfile` names the release of its own binary.
+        FROM debian:\#(debian.number)-slim
         # Versions are not pinned, so that each build gets Debian's security updates.
         # hadolint ignore=DL3008
         RUN apt-get update \
             && apt-get install -y --no-install-recommends ca-certificates curl libcurl4 libedit2 libluajit-5.1-2 \
-                liblzf1 libnghttp2-14 libssl3 libstemmer0d liburing2 \#(DebianRelease.linked.utf8procPackage) libxxhash0 libyaml-0-2 libzstd1 zlib1g \
+                liblzf1 libnghttp2-14 libssl3 libstemmer0d liburing2 \#(debian.utf8procPackage) libxxhash0 libyaml-0-2 libzstd1 zlib1g \
             && rm -rf /var/lib/apt/lists/* \
             && install -d -m 0700 -o 10001 -g 10001 /data
         COPY a2 /usr/local/bin/a2
@@ -24,6 +26,7 @@ public enum ContainerFiles {
         CMD ["serve"]
 
         """#
+    }
 
     private static let regions = ["eu", "us", "asia"]
 

@@ -6,12 +6,13 @@ public struct DebianRelease: Sendable {
     public let glibcVersion: String
     public let utf8procPackage: String
 
+    static let bookworm = DebianRelease(number: 12, glibcVersion: "2.36", utf8procPackage: "libutf8proc2")
+    static let trixie = DebianRelease(number: 13, glibcVersion: "2.41", utf8procPackage: "libutf8proc3")
+
     /// The release whose libraries this binary uses. It runs on no other, because their versions of utf8proc differ.
     public static var linked: DebianRelease {
         let maps = String(decoding: (try? Files.read("/proc/self/maps")) ?? [], as: UTF8.self)
         let hasNewerLibrary = maps.split(separator: "/").contains { $0.hasPrefix("libutf8proc.so.3") }
-        return hasNewerLibrary
-            ? DebianRelease(number: 13, glibcVersion: "2.41", utf8procPackage: "libutf8proc3")
-            : DebianRelease(number: 12, glibcVersion: "2.36", utf8procPackage: "libutf8proc2")
+        return hasNewerLibrary ? .trixie : .bookworm
     }
 }
