@@ -14,6 +14,28 @@ enum SwitchingPage {
             + "run.",
     ]
 
+    /// What an application can notice, by system.
+    private static let differences: KeyValuePairs<String, String> = [
+        "QUOTASET of QuotaDB":
+            "QuotaDB describes its quota as a token bucket. In a2, QUOTASET allows the limit in any interval of the "
+            + "given length. Add BUCKET and a burst for a token bucket, or FIXED for fixed windows.",
+        "QUOTADEL of QuotaDB":
+            "QuotaDB leaves a counter under the key. a2 deletes the key, and a later INCR creates a counter that "
+            + "starts at 0.",
+        "Local writes of Atlas":
+            "Atlas falls back to a majority of all nodes when a region is away. A keyspace with COMMIT LOCAL does "
+            + "not: it stops while the region of its owner is down. To survive that, use three regions without COMMIT "
+            + "LOCAL; see a2-guide-strong(7).",
+        "Atlas as a library":
+            "Atlas can be embedded in a program. a2 always runs as a process of its own, and its library is only a "
+            + "client.",
+        "Causality in crkv":
+            "crkv gives a value a vector clock. a2 keeps a version vector for each partition, which A2.VERSIONS shows, "
+            + "and A2.META shows the timestamps and the concurrent values of a key.",
+        "Tracing in crkv":
+            "a2 exports no traces. SLOWLOG, MONITOR and the histograms of /metrics show where time is spent.",
+    ]
+
     /// QuotaDB's metrics without their prefix, and what replaces each.
     private static let quotaDBMetrics: KeyValuePairs<String, String> = [
         "uptime_seconds": "redis_uptime_in_seconds.",
@@ -60,6 +82,10 @@ enum SwitchingPage {
         text += ".Bl -tag -width Ds\n"
         for (names, replacement) in quotaDBMetrics {
             text += item(names: names.split(separator: " ").map { "quotadb_\($0)" }, description: replacement)
+        }
+        text += ".El\n.Sh DIFFERENCES IN BEHAVIOUR\n.Bl -tag -width Ds\n"
+        for (subject, difference) in differences {
+            text += ".It Sy \(Mdoc.argument(subject))\n\(Mdoc.text(difference))\n"
         }
         text += ".El\n"
         return text + Mdoc.seeAlso(["a2.toml(5)", "a2-client(7)", "a2-grpc(7)", "a2-serve(8)"])
