@@ -85,6 +85,9 @@ static const unsigned char *const texts[] = {
     (const unsigned char[]){
 #embed "a2-client.md" suffix(, 0)
     },
+    (const unsigned char[]){
+#embed "a2-glossary.md" suffix(, 0)
+    },
 };
 
 const unsigned char *a2_guide_text(size_t index) { return index < sizeof texts / sizeof *texts ? texts[index] : NULL; }
