@@ -12,5 +12,8 @@ extension EndToEnd {
                 "bench_workloads", "slow_build", "explicit_plain_text",
             ])
         func steps(name: String) throws { try runSteps(name, of: "operation.py") }
+
+        @Test("No metric is gone, and each new one is recorded; A2_REWRITE=1 adds them")
+        func metricsHaveStableNames() throws { try runSteps("stable_metrics", of: "operation.py") }
     }
 }

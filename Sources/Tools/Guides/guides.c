@@ -68,6 +68,9 @@ static const unsigned char *const texts[] = {
 #embed "a2-limits.md" suffix(, 0)
     },
     (const unsigned char[]){
+#embed "a2-stability.md" suffix(, 0)
+    },
+    (const unsigned char[]){
 #embed "a2-changes.md" suffix(, 0)
     },
     (const unsigned char[]){

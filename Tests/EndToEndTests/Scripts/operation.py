@@ -158,6 +158,23 @@ def metrics():
     assert ask(first, "/ready")[0] == 200 and samples()["a2_ready"] == "1"
 
 
+def stable_metrics():
+    """As StableNamesTests does for the other names. The node has every feature that adds metrics."""
+    path = PAGES.parent / "Tests/Stable/metrics.txt"
+    is_rewriting = os.environ.pop("A2_REWRITE", None) is not None
+    node = serving("--copies 1 --tier-dir tier --tier-size 64mb --maxmemory 32mb")
+    until(lambda: node.call("A2.KEYSPACE CREATE locks PREFIX lock: VOTERS 1") == b"OK")
+    read = lambda: set(re.findall(r"^# TYPE (.+)", ask(node, "/metrics")[1], re.M))
+    # These appear once the node has looked at its disk and its certificate.
+    until(lambda: {"a2_disk_free_bytes gauge", "a2_tls_certificate_expiry_timestamp_seconds gauge"} <= read())
+    names, recorded = read(), set(path.read_text().splitlines())
+    if is_rewriting:
+        recorded |= names
+        path.write_text("".join(name + "\n" for name in sorted(recorded)))
+    assert recorded <= names, f"a2-stability(7) promises to keep {sorted(recorded - names)}"
+    assert names <= recorded, f"record {sorted(names - recorded)} with A2_REWRITE=1"
+
+
 def failover_checks():
     """The requests of the lag-aware health checks of redis-py, Jedis, Lettuce and go-redis, and Upstash's token."""
     first = serving()
