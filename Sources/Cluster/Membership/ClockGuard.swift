@@ -155,6 +155,11 @@ public struct ClockGuard: Sendable {
             > samples.count
     }
 
+    /// The wall clock that most peers have reached, minus the local monotonic clock. Nil before any was heard.
+    public var peerOffsetMilliseconds: Int64? {
+        samples.isEmpty ? nil : samples.map(\.offsetMilliseconds).sorted()[(samples.count - 1) / 2]
+    }
+
     /// The local clock's lead over the median of the peers; the upper median for an even count.
     private func lead(of offset: Int64, heardAfter: Int64?) -> Int64? {
         let counted = samples.filter { sample in

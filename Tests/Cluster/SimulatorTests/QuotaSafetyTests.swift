@@ -173,6 +173,13 @@ import Testing
                 world.pass(1000)
                 world.drain(quota, on: 1, for: 1500)
             },
+            Rule("a slow clock does not date bookings", fault: .datesByOwnClock, quota: long) { world, quota in
+                world.cluster.slots[2].clock.skewMilliseconds -= 3_600_000
+                world.drain(quota, on: 0, 1, 2)
+                world.cluster.slots[2].clock.skewMilliseconds += 3_600_000
+                world.crashAndStart(2)
+                world.drain(quota, on: 2, for: 6000)
+            },
             Rule("a newcomer waits for all members", fault: .admitsNewcomerAtOnce, quota: long) { world, quota in
                 world.isolate(2)
                 world.drain(quota, on: 2)

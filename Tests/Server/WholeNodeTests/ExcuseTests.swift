@@ -156,12 +156,6 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
                 Story().withLoss(excuse, of: 1, milliseconds: 500).guarantees.excuse(forLossOf:),
                 Story.call(.spread, after: -500), Story.call(.spread, after: -501),
                 Story.call(.spread, partition: 1, after: -1), Story.call(.spread, .quorum, after: -1))
-        case .misdatedQuota:
-            let verdicts = [(1, -3_600_000), (2, -3_600_000), (1, -3000)].map { node, error in
-                guarantees.clockErrors = [(node, Story.start - 10_000...Story.start, Int64(error))]
-                return guarantees.excuse(forExceededRateDuring: Story.start...Story.start + 2000)
-            }
-            return (verdicts[0], Array(verdicts.dropFirst()))
         case .deniedQuota:
             let afterReturn = guarantees.excuseForDeniedRate
             guarantees.placements[0].lostNodes = [1]

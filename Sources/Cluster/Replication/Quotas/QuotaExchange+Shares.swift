@@ -205,6 +205,9 @@ extension QuotaExchange {
     }
 
     private func extendLease(_ now: Moment) {
+        if let offset = network.clockGuard?.peerOffsetMilliseconds {
+            node.quotas.notePeerClocks(offsetMilliseconds: offset)
+        }
         let length = settings.timing.quotaIsolationMilliseconds
         let had = hasLease(now)
         let own = Moment(

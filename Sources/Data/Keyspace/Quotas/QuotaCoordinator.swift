@@ -121,6 +121,8 @@ public final class QuotaCoordinator: Sendable {
     /// The lease on this node's share, granted by a majority. On both clocks: the monotonic one stops in a suspend.
     private let steadyLease = Atomic<Int64>(.min)
     private let wallLease = Atomic<Int64>(.min)
+    /// See `ClockGuard.peerOffsetMilliseconds`.
+    private let peerOffset = Atomic<Int64>(-1 << 60)
     private let calls = Guarded<[DatabaseKey]>([])
     private let isCalled = Atomic<Bool>(false)
     private let lastUnbookedUse = Atomic<Int64>(.min)
@@ -158,6 +160,18 @@ public final class QuotaCoordinator: Sendable {
     public func extendLease(steady: Int64, wall: Int64) {
         steadyLease.max(steady, ordering: .relaxed)
         wallLease.max(wall, ordering: .relaxed)
+    }
+
+    public func notePeerClocks(offsetMilliseconds: Int64) {
+        peerOffset.store(min(max(offsetMilliseconds, -1 << 42), 1 << 42), ordering: .relaxed)
+    }
+
+    /// The time with which bookings are dated. A reader allows only for the usual error of a clock, so one that is further
+    /// behind its peers is not used: the tokens would appear to have been replenished.
+    func bookingTime(_ now: QuotaTime) -> QuotaTime {
+        let toleranceMilliseconds = QuotaTime.wallErrorMillisecondsMax - 5000
+        let wall = max(now.wall, now.steady + peerOffset.load(ordering: .relaxed) - toleranceMilliseconds)
+        return QuotaTime(steady: now.steady, wall: wall, stamp: now.stamp)
     }
 
     /// Loops share the cache line, so they write it once a second.
@@ -215,4 +229,6 @@ public struct QuotaFaults: OptionSet, Sendable {
     public static let trustsEmptyDisk = QuotaFaults(rawValue: 1 << 11)
     /// The ledger of a deleted budget is removed without being marked first.
     public static let forgetsBudgetsAtOnce = QuotaFaults(rawValue: 1 << 12)
+    /// Bookings are dated by the node's own clock, however far it is behind.
+    public static let datesByOwnClock = QuotaFaults(rawValue: 1 << 13)
 }

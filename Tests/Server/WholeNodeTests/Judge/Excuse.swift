@@ -11,7 +11,7 @@ enum Excuse: String, CaseIterable, Sendable {
     // Losses.
     case unsyncedWrites, unsentWrites
     // Quotas and restores.
-    case misdatedQuota, deniedQuota, inexactTime, lackingBackup, unknownSigner
+    case deniedQuota, inexactTime, lackingBackup, unknownSigner
 
     var sentence: String {
         switch self {
@@ -43,7 +43,6 @@ enum Excuse: String, CaseIterable, Sendable {
         case .unsyncedWrites:
             "With the default, everysec, the node can lose its last two seconds of writes, except those that had reached a peer."
         case .unsentWrites: "Writes that had reached a peer are kept, and the replacement fetches them."
-        case .misdatedQuota: "names the faults of clocks and disks that can exceed a limit."
         case .deniedQuota: "A failure makes a quota deny requests that it could have granted."
         case .inexactTime:
             "The time is as exact as the clocks agree; the restore reports a difference of more than 50 ms. "

@@ -256,19 +256,6 @@ struct Guarantees {
 
     // MARK: Quotas and restores
 
-    /// A node that crashes while its clock is far behind, or just after, has dated its use of a rate too early.
-    func excuse(forExceededRateDuring window: ClosedRange<Int64>) -> Excuse? {
-        let isMisdated = clockErrors.contains { error in
-            let misdated = error.period.lowerBound...error.period.upperBound + 3000
-            return error.milliseconds < -60_000
-                && disturbances.contains {
-                    $0.kind == .crash && $0.nodes.contains(error.node) && misdated.contains($0.startMilliseconds)
-                        && window.contains($0.startMilliseconds)
-                }
-        }
-        return isMisdated ? .misdatedQuota : nil
-    }
-
     /// In the quiet end of a run, only a node that may still be running somewhere keeps its tokens.
     var excuseForDeniedRate: Excuse? {
         placements.last?.lostNodes.isEmpty == false || hasExpelledInDoubt ? .deniedQuota : nil

@@ -32,9 +32,7 @@ final class QuotaWorkload: ClientWorkload {
         admissions[key].append(start...cluster.nowMilliseconds)
         let since = Self.windowSeconds[key] == 0 ? 0 : cluster.nowMilliseconds - 1000 * Self.windowSeconds[key]
         let count = admissions[key].count { $0.lowerBound > since }
-        guard count > Self.limit(key) else { return }
-        let excuse = cluster.guarantees.excuse(forExceededRateDuring: since...cluster.nowMilliseconds)
-        cluster.require(Self.windowSeconds[key] > 0 ? excuse : nil, for: "quota\(key) admits \(count) tokens")
+        cluster.expect(count <= Self.limit(key), "quota\(key) admits \(count) tokens")
     }
 
     /// Each member is admitted by the rates with short windows, once these have passed.
