@@ -335,11 +335,11 @@ def losses():
     client = move.nodes[0].call
     Client(source.port)("MSET kept 1 deleted 1")
     move("--yes")
-    for line in "DEL deleted", "INCR kept", "XADD events IDMP producer 1 * f v", "FT.CREATE titles SCHEMA n NUMERIC":
+    for line in "DEL deleted", "INCR kept", "XADD events IDMP producer 1 * f v", "FT.CREATE titles SCHEMA n NUMERIC", "QUOTASET stock 5 0":
         assert not isinstance(client(line), str), line
     without_clients(source)
     refusal = move("--back", status=1)
-    assert "second entry to events" in refusal and "a search index" in refusal, refusal
+    assert "second entry to events" in refusal and "a search index" in refusal and "the quotas stock" in refusal, refusal
     expect(client("INCR kept"), 3)
     assert "second entry to events" in move("--back --accept-losses")
     expect(Client(source.port)("MGET kept deleted"), [b"3", None])

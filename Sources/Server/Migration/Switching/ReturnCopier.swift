@@ -32,6 +32,7 @@ final class ReturnCopier {
     /// The streams that the source cannot hold exactly; see `GroupHandle.gapEntryCount`.
     private var gapEntryCounts: [WaitedKey: Int] = [:]
     private var streamsWithIdempotentAdds: Set<WaitedKey> = []
+    private var quotas: Set<WaitedKey> = []
     private var fewestGaps = (count: Int.max, sinceMilliseconds: Int64(0))
     private var refusedDefinitions: [String] = []
 
@@ -170,18 +171,20 @@ final class ReturnCopier {
         if !streamsWithIdempotentAdds.isEmpty {
             losses.append("a repeated XADD with IDMP adds a second entry to \(names(of: streamsWithIdempotentAdds))")
         }
+        if !quotas.isEmpty { losses.append("the quotas \(names(of: quotas)) become plain numbers, and limit nothing") }
         guard losses.isEmpty || acceptsLosses else {
             throw FollowFailure.stop("at the source, \(losses.joined(separator: "; ")). --accept-losses accepts that")
         }
         return losses
     }
 
-    private func names(of streams: some Sequence<WaitedKey>) -> String {
-        let names = streams.map { Quoting.word($0.name) }.sorted()
+    private func names(of keys: some Sequence<WaitedKey>) -> String {
+        let names = keys.map { Quoting.word($0.name) }.sorted()
         return names.prefix(5).joined(separator: ", ") + (names.count > 5 ? " and \(names.count - 5) more" : "")
     }
 
     private func noteLosses(of fed: FedKey) {
+        if fed.handle.peekCollection()?.type == .quota { quotas.insert(fed.key) } else { quotas.remove(fed.key) }
         var stream: StreamHandle?
         if case .found(let cells) = fed.handle.peekCollection(.stream) { stream = StreamHandle(cells) }
         let count = stream?.gapEntryCount ?? 0

@@ -21,7 +21,8 @@ extension Subcommand {
             CommandFlag("back", "After a switch, copy the data back to the source, and forward to it again."),
             CommandFlag(
                 "accept-losses",
-                "With --back: continue although the source cannot hold a search index, or all state of a stream."),
+                "With --back: continue although the source cannot hold a search index, a quota, or all state of a stream."
+            ),
             CommandFlag(
                 "source-address", value: "HOST:PORT", "Address at which the nodes reach the source, if it differs."),
             CommandFlag("force", "Replace the keys that the receiving side has, and start the copy again."),
