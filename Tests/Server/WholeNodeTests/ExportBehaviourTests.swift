@@ -186,6 +186,40 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("An interrupted undo is not repeated beside the dead node that has its lists") func interruptedUndo() {
+        simulate(Layout(options: Self.options)) { cluster in
+            cluster.ask(cluster[1], "RPUSH list a b c")
+            cluster.awaitReplication()
+            cluster.ask(cluster[1], "FLUSHALL")
+            // This is what an undo through node 3 leaves behind if that node dies.
+            cluster.ask(cluster[3], "A2.RECORDS SET undo 3")
+            cluster.awaitReplication()
+            cluster.stop(cluster[3])
+            cluster.pass(milliseconds: 3000)
+            let (isSuccess, output) = cluster.undo("flush")
+            cluster.expect(!isSuccess && output.contains("was interrupted"), output)
+            cluster.start(cluster[3])
+            cluster.awaitReplication()
+            cluster.expect(cluster.undo("flush").0, "the undo fails although all members run")
+            cluster.expect("LLEN list", at: 1, gives: "3")
+            cluster.expect(cluster.ask(cluster[1], "A2.RECORDS GET")["undo"] == nil, "the record stays")
+        }
+    }
+
+    @Test("An undo names a keyspace that has been dropped with its history") func endedKeyspace() {
+        simulate(Layout(regions: [1], hasKeyspace: true, options: Self.options)) { cluster in
+            _ = cluster.ask(cluster[1], [["SET", "s:k", "v"], ["SET", "plain", "v"]])
+            cluster.pass(milliseconds: 100)
+            let time = cluster.unixMilliseconds
+            cluster.pass(milliseconds: 100)
+            _ = cluster.ask(cluster[1], ["DEL plain".words, "DEL s:k".words, "A2.KEYSPACE DROP s".words])
+            cluster.pass(milliseconds: 60_000)
+            let (isSuccess, output) = cluster.undo("\(time)")
+            cluster.expect(!isSuccess && output.contains("keyspace s has been dropped"), output)
+            cluster.expect("GET plain", at: 1, gives: "v")
+        }
+    }
+
     @Test("SCAN returns each key of a large table once, whatever the number of its buckets") func scanOfLargeTables() {
         simulate(Layout(regions: [1], hasKeyspace: true)) { cluster in
             var names: [String] = []

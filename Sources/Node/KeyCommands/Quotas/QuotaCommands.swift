@@ -58,7 +58,7 @@ extension Invocation {
         }
         guard key.setQuota(rule, left: left, node.quotas, steadyMilliseconds: node.process.steadyMilliseconds()) else {
             throw .fixed(
-                "TRYAGAIN this node cannot make the budget yet: it is joining or isolated, or the members are forgetting a deleted one"
+                "TRYAGAIN this node cannot make the budget yet: it is joining or isolated, or the members are forgetting a deleted one, which waits for a member that is down"
             )
         }
         // The other nodes leave unused what this one spends beyond its share.

@@ -19,6 +19,8 @@ public struct ClusterRecords: Equatable, Sendable {
     public static var key: ByteView { ByteView("{a2}cluster") }
     public static let backupRequestField = "backup-request"
     public static let restoreField = "restore"
+    /// The id of the node through which an undo writes, until that undo is complete.
+    public static let undoField = "undo"
     private static let removalPrefix = "removed:"
 
     public init(fields: [String: String] = [:]) { self.fields = fields }
@@ -74,7 +76,7 @@ public struct ClusterRecords: Equatable, Sendable {
         if let secret = Rotation.Secret.allCases.first(where: { $0.field == field }) {
             return records.rotation(of: secret) == nil ? "the rotation is malformed" : nil
         }
-        if [backupRequestField, restoreField].contains(field) || field.hasPrefix(removalPrefix) {
+        if [backupRequestField, restoreField, undoField].contains(field) || field.hasPrefix(removalPrefix) {
             let texts = Array((field + value).utf8)
             return texts.count <= 512 && texts.allSatisfy { $0 >= 0x20 } ? nil : "the text is too long, or not one line"
         }

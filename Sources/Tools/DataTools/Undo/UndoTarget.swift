@@ -1,6 +1,7 @@
 /// The running node that an undo writes to. Checks that it can accept the keys, and waits for its peers.
 
 import A2Base
+import A2NodeState
 import A2OS
 import A2Options
 import A2RESP
@@ -66,6 +67,11 @@ struct UndoTarget {
         if try connection.call("SELECT", "\(plan.highestDatabase)", timeoutMilliseconds: 30_000).isError {
             return "\(name) has no database \(plan.highestDatabase): choose another with --db"
         }
+        if !isForced, try mayRepeatUnsentWrites(info) {
+            return
+                "an earlier undo was interrupted, and a member that is unreachable may have some of its keys. Lists would "
+                + "get their elements twice when it returns: bring it back or remove it first, or add --force"
+        }
         // In a spread cluster the keys go to many nodes.
         guard !isForced, !present.isSpread, let limit = info.integer("maxmemory"), limit > 0 else { return nil }
         let tierBytes = (info.integer("a2_tier_max_bytes") ?? 0) - (info.integer("a2_tier_bytes") ?? 0)
@@ -76,6 +82,22 @@ struct UndoTarget {
         return
             "the keys need about \(String(humanBytes: plan.addedBytes)), and \(name) has \(String(humanBytes: room)) left "
             + "below maxmemory: it would refuse writes or evict newer keys. Raise maxmemory, narrow --key, or add --force"
+    }
+
+    private var nodeText: String { "\(present.description.header.owner.node)" }
+
+    private func mayRepeatUnsentWrites(_ info: InfoText) throws -> Bool {
+        guard let writer = try connection.call("A2.RECORDS", "GET")[ClusterRecords.undoField]?.text else {
+            return false
+        }
+        return (present.isSpread || writer != nodeText) && info["a2_peers_up"] != info["a2_peers"]
+    }
+
+    /// Lets a later undo know whether this one was interrupted. A node of release 0.11 refuses the record.
+    func noteUndo(isUnderWay: Bool) throws {
+        _ = try connection.call("A2.RECORDS", "SET", ClusterRecords.undoField, isUnderWay ? nodeText : "")
+        guard isUnderWay else { return }
+        _ = try connection.call("WAIT", try connection.info("a2")["a2_peers_up"] ?? "0", "1000")
     }
 
     /// Waits until the writes are on the node's disk and on all reachable peers.

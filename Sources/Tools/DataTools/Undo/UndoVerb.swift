@@ -92,7 +92,25 @@ public enum UndoVerb {
             )
         }
         guard let target else { return try makeDirectory(tool.dataDirectory, of: past, tool) }
-        return try undo(past, target, tool)
+        let ended = try endedKeyspaces(of: past, target, tool)
+        for name in ended {
+            tool.warn(
+                "the strong keyspace \(name) has been dropped or released since, and its history with it, so its keys are "
+                    + "not restored: use a backup")
+        }
+        let status = try undo(past, target, tool)
+        return ended.isEmpty ? status : ExitStatus.negative
+    }
+
+    /// The names of the keyspaces that had some of the selected keys at the moment, and of which nothing is left.
+    private static func endedKeyspaces(of past: PastSnapshot, _ target: UndoTarget, _ tool: Tool) throws -> [String] {
+        let catalog = try PastSnapshot(
+            past.history, keyspaces: [], moment: past.moment, keys: KeySelection(pattern: KeyspaceCatalog.key.array),
+            tool: tool)
+        let present = try target.present.keyspaces().map(\.id)
+        return try OpenKeyspace.all(in: catalog.state(OpenKeyspace.catalogPartition)).filter {
+            past.keys.overlaps($0.definition) && !past.strong.covers($0.definition) && !present.contains($0.id)
+        }.map(\.definition.name)
     }
 
     private static func locate(
@@ -258,6 +276,7 @@ public enum UndoVerb {
     }
 
     private static func write(_ plan: UndoPlan, _ target: UndoTarget, _ report: inout UndoReport) throws {
+        try target.noteUndo(isUnderWay: true)
         let writer = try NodeWriter(target.connection, style: .yielding)
         let now = SystemClock.wallMilliseconds
         report.writing = (writer, now)
@@ -274,6 +293,7 @@ public enum UndoVerb {
         }
         let (confirmed, peers) = try target.confirmations()
         report.peersConfirmed = confirmed
+        try target.noteUndo(isUnderWay: false)
         do throws(ToolFailure) { try writer.check.finish(report.tool) } catch {
             throw ToolFailure.refused(
                 "the undo is incomplete: \(error). Fix the cause, and run it again with the same time")
@@ -282,6 +302,10 @@ public enum UndoVerb {
             "\(writer.written) keys written"
                 + (writer.kept > 0 ? ", \(writer.kept) left to clients that wrote them meanwhile" : "")
                 + (peers > 0 ? "; \(confirmed) of \(peers) peers have confirmed them" : ""))
+        if confirmed < peers {
+            report.tool.note(
+                "some of the keys lack a copy until every member has caught up: a2 status names those that have not")
+        }
     }
 }
 
