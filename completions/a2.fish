@@ -1338,7 +1338,7 @@ complete -c a2 -n '__a2_is migrate' -l watch -x -d 'How long the first check rea
 complete -c a2 -n '__a2_is migrate' -l check -d 'Only check the source and its workload, and change nothing.'
 complete -c a2 -n '__a2_is migrate' -l cancel -d 'End a move before its switch, once the clients use the source again. The copy then rejects writes.'
 complete -c a2 -n '__a2_is migrate' -l back -d 'After a switch, copy the data back to the source, and forward to it again.'
-complete -c a2 -n '__a2_is migrate' -l accept-losses -d 'With --back: continue although the source cannot hold a search index, or all state of a stream.'
+complete -c a2 -n '__a2_is migrate' -l accept-losses -d 'With --back: continue although the source cannot hold a search index, a quota, or all state of a stream.'
 complete -c a2 -n '__a2_is migrate' -l source-address -x -d 'Address at which the nodes reach the source, if it differs.'
 complete -c a2 -n '__a2_is migrate' -l force -d 'Replace the keys that the receiving side has, and start the copy again.'
 complete -c a2 -n '__a2_is migrate' -l ignore-obstacles -d 'Continue although the check has found an obstacle, or clients use the source directly.'
