@@ -49,7 +49,8 @@ extension SimulatedCluster {
         let lineCounts = nodes.map(\.log.count)
         poison = Poison(marker)
         followingRemedies {
-            _ = ask(node, [select, ["MULTI"], words(write.command), ["SET", tag + "mark", marker], ["EXEC"]])
+            // A node that has forwarded the write can crash on its frame before it replies, so there is no retry.
+            _ = client(node.id).run([select, ["MULTI"], words(write.command), ["SET", tag + "mark", marker], ["EXEC"]])
             guard restartsAuthor else { return }
             pass(milliseconds: pick([0, 100, 3000]))
             guard node.process?.state == .running else { return }
