@@ -92,7 +92,8 @@ public final class PeerInterest: Sendable {
 
         public init(rawValue: UInt8) { self.rawValue = rawValue }
 
-        /// One node's turn begins as soon as that of another has ended.
+        /// One node's turn begins as soon as that of another has ended. The other's last pops may then still be on their
+        /// way, and the same jobs are taken again.
         public static let omitsPause = Faults(rawValue: 1)
     }
 
