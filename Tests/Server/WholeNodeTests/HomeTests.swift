@@ -17,6 +17,15 @@ extension SimulatedCluster {
 }
 
 @Suite(.longRunning, .needsDebugBuild) struct HomeTests {
+    @Test("MSET without its last value gets the error of Redis, also with a quorum") func unevenArguments() {
+        simulate(Layout(copies: 2, consistency: "quorum")) { cluster in
+            for node in cluster.nodes {
+                let error = cluster.client(node.id).call("MSET a 1 b 2 c").errorText
+                cluster.expect(error == "ERR wrong number of arguments for 'mset' command", error ?? "no error")
+            }
+        }
+    }
+
     private let layout = Layout(copies: 2)
 
     /// Replication between nodes 1 and 2 is far slower than the requests of node 3, whose client has counters in

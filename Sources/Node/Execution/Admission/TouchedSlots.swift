@@ -66,8 +66,8 @@ struct TouchedSlots {
         func scan(from partition: Int?) -> Destination { partition.map { .scan(partition: $0) } ?? .thisNode }
         switch command.pointee.spread {
         case .split(let merge, let step):
-            // The handler rejects a key without its value.
-            guard (arguments.count - 1) % step == 0 else { return .thisNode }
+            // A key without its value. The handler would reject it too, but only after a quorum that this node may lack.
+            guard (arguments.count - 1) % step == 0 else { return .refused(.wrongArity(command.pointee.fullName)) }
             guard case .refused = joined else { return joined }
             return .parts(KeySplit(merge: merge, step: step, keyspaces: nil, isSpread: true))
         case .everyHome(let merge): return .everyHome(merge)
