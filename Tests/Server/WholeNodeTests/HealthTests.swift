@@ -83,6 +83,25 @@ extension [Finding] {
         }
     }
 
+    @Test("The consumers of a stream with rare entries are not called stopped long after their return")
+    func rareEntries() {
+        simulate(Layout(regions: [1], fsync: "everysec")) { cluster in
+            for line in ["XGROUP CREATE orders g 0 MKSTREAM", "XGROUP CREATECONSUMER orders g one"] {
+                cluster.ask(cluster[1], line)
+            }
+            for pauseMilliseconds in [0, 2000, 2000, 100_000] {
+                cluster.pass(milliseconds: pauseMilliseconds)
+                cluster.ask(cluster[1], "XADD orders * f v")
+            }
+            cluster.pass(milliseconds: 3000)
+            func isReported() -> Bool { cluster.ask(cluster[1], "A2.HEALTH").leaves.contains("consumers-stopped") }
+            cluster.expect(isReported(), "the stopped group is not reported")
+            cluster.ask(cluster[1], "XREADGROUP GROUP g one NOACK STREAMS orders >")
+            cluster.pass(milliseconds: 35_000)
+            cluster.expect(!isReported(), "the finding stays")
+        }
+    }
+
     @Test("A queue that will fill the memory is named in time, and a full cache is not") func runningOut() {
         simulate(Layout(regions: [1], fsync: "everysec", options: ["maxmemory=16mb"])) { cluster in
             let mailer = cluster.client(named: "mailer")

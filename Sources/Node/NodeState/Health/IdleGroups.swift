@@ -40,7 +40,9 @@ public final class IdleGroups: Sendable {
                 var known = index.map { groups.remove(at: $0) }
                 if known?.lastDelivered != fresh.lastDelivered { known = nil }
                 var next = known ?? fresh
-                if known != nil { next.expiryMilliseconds = now + max(3 * (now - next.seenMilliseconds), 5000) }
+                if known != nil {
+                    next.expiryMilliseconds = now + min(max(3 * (now - next.seenMilliseconds), 5000), 30_000)
+                }
                 next.unreadCount = unreadCount
                 next.seenMilliseconds = now
                 groups.removeAll { $0.expiryMilliseconds < now }
