@@ -1,4 +1,4 @@
-/// What a cell would hold without one of its writes. The repair of a skipped write stores the result as a new value.
+/// The value of a cell without one of its writes. The repair of a skipped write stores it as a new value.
 import A2Base
 
 extension KeyState {

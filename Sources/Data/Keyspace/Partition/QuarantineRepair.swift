@@ -11,7 +11,7 @@ public struct SkippedRecord: Sendable {
     let increment: Delta.Increment?
 }
 
-/// What a repair has written to one key.
+/// The writes of a repair to one key.
 public struct Rewrite: Sendable {
     /// The repair's frames.
     var stamps: [Stamp]

@@ -61,7 +61,7 @@ public enum ClaimRule: Equatable, Sendable {
     }
 }
 
-/// What a running script has read. Its later writes are taken to depend on that, in whichever key they are.
+/// The reads of a running script. Its later writes, to any key, are taken to depend on them.
 public enum ScriptReads: Equatable, Sendable {
     case nothing
     /// Only whether one key exists. An increment of that key does not depend on the increments of others.

@@ -44,7 +44,7 @@ final class DefinitionCopier {
     private let host: MigrationHost
     private let client: DirectClient<HostLocking>
     private let databases: DatabaseMap
-    /// What the source had at the last copy. Only that is removed here when the source loses it.
+    /// The source's definitions at the last copy. Only these are removed here when the source drops them.
     private var copied = Definitions()
     private var isSearchable = false
     private var warnings: [String] = []

@@ -159,7 +159,7 @@ final class ReturnCopier {
         return "the consumers of \(names(of: gapEntryCounts.keys)) have \(count) older entries to read"
     }
 
-    /// What the source will lack. Throws unless the operator has accepted that.
+    /// Returns the losses at the source. Throws unless the operator has accepted them.
     @discardableResult
     func requireAcceptedLosses() throws -> [String] {
         var losses = refusedDefinitions.map { "a search index or its part is left behind, because \($0)" }
