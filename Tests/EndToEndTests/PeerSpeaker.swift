@@ -125,7 +125,7 @@ final class PeerSpeaker {
         guard try open() else { return nil }
         var handshake = Handshake(
             role, identity: identity, nonce: UInt128(connection.localPort),
-            claims: HandshakeClaims(clusterID: cluster))
+            profile: HandshakeProfile(clusterID: cluster))
         if let hello = handshake.start() { say(hello) }
         while true {
             let step = try hear { handshake.receive($0, HandshakeFacts()) }

@@ -49,14 +49,14 @@ public struct MessageMaker {
             address: try address(), clientPort: UInt16(truncatingIfNeeded: number()))
     }
 
-    mutating func claims() -> HandshakeClaims {
-        var claims = HandshakeClaims(clusterID: ClusterID(rawValue: wide()), horizon: stamp())
-        claims.isUnsure = flag()
-        claims.isJoining = flag()
-        claims.hasAssignedID = flag()
-        claims.isDurable = flag()
-        claims.companions = list { $0.wide() }
-        return claims
+    mutating func profile() -> HandshakeProfile {
+        var profile = HandshakeProfile(clusterID: ClusterID(rawValue: wide()), horizon: stamp())
+        profile.isUnsure = flag()
+        profile.isJoining = flag()
+        profile.hasAssignedID = flag()
+        profile.isDurable = flag()
+        profile.companions = list { $0.wide() }
+        return profile
     }
 
     mutating func introduction() throws -> Introduction {
@@ -66,8 +66,8 @@ public struct MessageMaker {
             nodeID: flag() ? nil : replica().impliedNode)
         introduction.wantedNodeID = flag() ? nil : replica().impliedNode
         introduction.peers = [try address()]
-        let claims: [NodeIDHolder.Claim] = [.promised, .former, .member(try address())]
-        introduction.holders = claims.map { NodeIDHolder(replica().impliedNode, name: text(), $0) }
+        let statuses: [NodeIDHolder.Status] = [.promised, .former, .member(try address())]
+        introduction.holders = statuses.map { NodeIDHolder(replica().impliedNode, name: text(), $0) }
         return introduction
     }
 
@@ -261,13 +261,13 @@ public struct MessageMaker {
     private mutating func hello() throws -> Hello {
         Hello(
             lowestProtocol: UInt8(random.below(4)), highestProtocol: Handshake.lowestProtocol + UInt8(random.below(4)),
-            identity: try identity(), nonce: wide(), claims: claims())
+            identity: try identity(), nonce: wide(), profile: profile())
     }
 
     private mutating func challenge() throws -> Challenge {
         Challenge(
             protocolVersion: Handshake.lowestProtocol + UInt8(random.below(4)), identity: try identity(),
-            claims: claims())
+            profile: profile())
     }
 
     private mutating func holding() -> Holding {

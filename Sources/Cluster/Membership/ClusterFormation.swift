@@ -209,7 +209,7 @@ public struct ClusterFormation: Sendable {
         if let sponsor, let id = sponsor.clusterID {
             forcedStep = nil
             guard case .granted(let nodeID) = choice else { return nil }
-            return .join(id, nodeID: nodeID, promises: sponsor.holders.filter { $0.claim == .promised })
+            return .join(id, nodeID: nodeID, promises: sponsor.holders.filter { $0.status == .promised })
         }
         guard !addresses.contains(where: isDue) else { return nil }
         let isLowest = answers.allSatisfy { $0.phase == .waiting && $0.ticket >= ticket }

@@ -21,11 +21,11 @@ public struct NodeIDAssignment: Sendable {
             $0.status.isGone && (!$0.isFree || $0.shares.retiredMilliseconds == 0 || voters.contains($0.node))
         }
         let rows = table.present + unfinished.reversed()
-        let claims = rows.map {
+        let held = rows.map {
             NodeIDHolder($0.node, name: $0.name, $0.status.isGone ? .former : .member($0.address))
         }
         var seen: Set<UInt8> = []
-        return (claims + promises).filter { seen.insert($0.nodeID).inserted }.sorted { $0.nodeID < $1.nodeID }
+        return (held + promises).filter { seen.insert($0.nodeID).inserted }.sorted { $0.nodeID < $1.nodeID }
     }
 
     /// Call when a node has joined. Returns whether it had a promise.
@@ -38,7 +38,7 @@ public struct NodeIDAssignment: Sendable {
     public mutating func promise(_ nodeID: UInt8, to name: String, _ table: MemberTable) -> Bool {
         let holders = holders(table)
         if holders.contains(where: { $0.nodeID == nodeID }) { return false }
-        promises = holders.filter { $0.claim == .promised } + [NodeIDHolder(nodeID, name: name, .promised)]
+        promises = holders.filter { $0.status == .promised } + [NodeIDHolder(nodeID, name: name, .promised)]
         return true
     }
 }
@@ -55,7 +55,7 @@ public enum NodeIDChoice: Equatable, Sendable {
         let holders = answers.flatMap(\.holders)
         let others = holders.filter { $0.name != name }
         let own = holders.filter { $0.name == name }
-        let rows = own.filter { $0.address != nil } + own.filter { $0.claim == .former }
+        let rows = own.filter { $0.address != nil } + own.filter { $0.status == .former }
         if let row = rows.first(where: { row in !others.contains { $0.nodeID == row.nodeID && $0.address != nil } }) {
             self = .granted(row.nodeID)
             return

@@ -11,8 +11,8 @@ public struct WriteGate: Sendable, Equatable {
         case clock
         /// A member has reported the node's removal, and no other is reachable. Owner: `PeerNetwork.checkMembership`.
         case membershipInDoubt
-        /// Owner: `PeerNetwork.noteClaim`.
-        case claimedByOtherCluster
+        /// Owner: `PeerNetwork.noteRival`.
+        case listedByOtherCluster
         /// The node has no cluster yet, or recovers its own writes from its peers. Owner: `Replicator.recoveryGate`.
         case recovery
         /// Set before clients are served, and cleared once the peer thread has evaluated the reasons above.

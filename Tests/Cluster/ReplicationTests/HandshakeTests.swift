@@ -16,9 +16,9 @@ private func identity(
 private func dialler(
     _ identity: PeerIdentity, isUnsure: Bool = false, protocols: ClosedRange<UInt8> = 1...1
 ) -> Handshake {
-    var claims = HandshakeClaims()
-    claims.isUnsure = isUnsure
-    return Handshake(.dialler, identity: identity, nonce: 11, claims: claims, protocols: protocols)
+    var profile = HandshakeProfile()
+    profile.isUnsure = isUnsure
+    return Handshake(.dialler, identity: identity, nonce: 11, profile: profile, protocols: protocols)
 }
 
 private func acceptor(_ identity: PeerIdentity, protocols: ClosedRange<UInt8> = 1...1) -> Handshake {
@@ -204,17 +204,17 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
 
     // MARK: Identities
 
-    private func ending(_ claims: HandshakeClaims, _ facts: HandshakeFacts = HandshakeFacts()) throws -> Ending {
-        var dialling = Handshake(.dialler, identity: try identity(1), nonce: 1, claims: claims)
+    private func ending(_ profile: HandshakeProfile, _ facts: HandshakeFacts = HandshakeFacts()) throws -> Ending {
+        var dialling = Handshake(.dialler, identity: try identity(1), nonce: 1, profile: profile)
         var accepting = Handshake(
             .acceptor, identity: try identity(2), nonce: 2,
-            claims: HandshakeClaims(clusterID: ClusterID(rawValue: 1)))
+            profile: HandshakeProfile(clusterID: ClusterID(rawValue: 1)))
         return run(&dialling, &accepting, acceptorFacts: facts)
     }
 
     @Test("Nodes with different cluster ids do not link", arguments: [0, 1, 2])
     func clusterIDs(_ id: Int) throws {
-        let ending = try ending(HandshakeClaims(clusterID: ClusterID(rawValue: UInt128(id))))
+        let ending = try ending(HandshakeProfile(clusterID: ClusterID(rawValue: UInt128(id))))
         #expect((ending.acceptor == .unrelated) == (id != 1) && ending.refusal == nil)
     }
 
@@ -222,19 +222,19 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
     func groups(companion: UInt8) throws {
         var facts = HandshakeFacts()
         for member: UInt8 in [2, 3] { facts.table.admit(try identity(member)) }
-        var claims = HandshakeClaims(clusterID: ClusterID(rawValue: 1))
-        claims.companions = [try identity(companion).incarnation]
-        #expect(try ending(claims, facts).refusal?.code == (companion == 3 ? nil : .otherHistory))
+        var profile = HandshakeProfile(clusterID: ClusterID(rawValue: 1))
+        profile.companions = [try identity(companion).incarnation]
+        #expect(try ending(profile, facts).refusal?.code == (companion == 3 ? nil : .otherHistory))
     }
 
     @Test("A joiner is refused whose assigned id is promised to another name", arguments: ["n1", "other"])
     func promisedID(holder: String) throws {
         var facts = HandshakeFacts()
         facts.holders = [NodeIDHolder(1, name: holder, .promised)]
-        var claims = HandshakeClaims(clusterID: ClusterID(rawValue: 1))
-        claims.isJoining = true
-        claims.hasAssignedID = true
-        #expect(try ending(claims, facts).refusal?.code == (holder == "n1" ? nil : .idTaken))
+        var profile = HandshakeProfile(clusterID: ClusterID(rawValue: 1))
+        profile.isJoining = true
+        profile.hasAssignedID = true
+        #expect(try ending(profile, facts).refusal?.code == (holder == "n1" ? nil : .idTaken))
     }
 
     @Test("A node that dials itself finds out, and a copy of it does not pass for it")

@@ -288,7 +288,7 @@ import Testing
         desk.pass(desk.node.settings.timing.recoveryMilliseconds + 100)
         #expect(desk.node.core.node.writeGate == nil)
         let said = try desk.heard(desk.dialled()) { message in
-            if case .hello(let hello) = message { hello.claims.isUnsure } else { nil }
+            if case .hello(let hello) = message { hello.profile.isUnsure } else { nil }
         }
         #expect(said == [true])
         #expect(desk.names.isEmpty)

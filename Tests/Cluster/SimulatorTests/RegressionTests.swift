@@ -30,7 +30,7 @@ import A2NodeState
             let expelled = try third()
             desk.say(.members(table(desk.peer, expelled)), try desk.linkFrom())
             let companions = try desk.heard(desk.dialled()) { message in
-                if case .hello(let hello) = message { hello.claims.companions } else { nil }
+                if case .hello(let hello) = message { hello.profile.companions } else { nil }
             }
             #expect(companions.map { $0.contains(expelled.incarnation) } == [!hasFix])
         }
@@ -43,7 +43,7 @@ import A2NodeState
             let late = desk.accept()
             let hello = Hello(
                 lowestProtocol: Handshake.lowestProtocol, highestProtocol: Handshake.highestProtocol,
-                identity: desk.peer, nonce: 1, claims: HandshakeClaims(clusterID: Desk.clusterID))
+                identity: desk.peer, nonce: 1, profile: HandshakeProfile(clusterID: Desk.clusterID))
             desk.say(.hello(hello), late)
             var successor = desk.peer
             successor.incarnation = 0x5555 << 100

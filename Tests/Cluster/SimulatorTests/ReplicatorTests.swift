@@ -160,7 +160,7 @@ final class Desk {
         let hello = Hello(
             lowestProtocol: Handshake.lowestProtocol, highestProtocol: Handshake.highestProtocol,
             identity: identity ?? peer, nonce: 1,
-            claims: HandshakeClaims(clusterID: Self.clusterID, horizon: horizon))
+            profile: HandshakeProfile(clusterID: Self.clusterID, horizon: horizon))
         say(.hello(hello), link)
         say(.consent, link)
         return link
@@ -179,7 +179,7 @@ final class Desk {
         .challenge(
             Challenge(
                 protocolVersion: Handshake.highestProtocol, identity: peer,
-                claims: HandshakeClaims(clusterID: Self.clusterID, horizon: horizon)))
+                profile: HandshakeProfile(clusterID: Self.clusterID, horizon: horizon)))
     }
 
     /// The link of a dial that a peer accepts.

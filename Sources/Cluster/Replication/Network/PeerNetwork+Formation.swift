@@ -65,7 +65,7 @@ extension PeerNetwork {
         nextResumePointsMilliseconds = 0
         resetMembership()
         forgetRuns()
-        dropClaim()
+        forgetRival()
         for index in targets.indices {
             targets[index].peer = nil
             targets[index].finding = .nothingWrong
@@ -88,7 +88,7 @@ extension PeerNetwork {
         if formation.isWaiting { return formation.introduce(identity, to: address) }
         var phase: Introduction.Phase = !hasEverMet && !hasData() ? .unused : .member
         if formation.isJoining { phase = .joining }
-        if formation.isDeparted || !membership.isStaying || claimant != nil { phase = .refused }
+        if formation.isDeparted || !membership.isStaying || rivalCluster != nil { phase = .refused }
         var own = Introduction(
             identity, phase, clusterID: formation.clusterID, ticket: formation.ticket, nodeID: nodeID)
         own.holders = nodeIDs.holders(members)
@@ -97,7 +97,7 @@ extension PeerNetwork {
         for (index, holder) in own.holders.enumerated()
         where holder.address != nil && upstreams.contains(where: { $0.peer?.node == holder.nodeID && $0.helper != nil })
         {
-            own.holders[index].claim = .former
+            own.holders[index].status = .former
         }
         return own
     }
@@ -159,25 +159,25 @@ extension PeerNetwork {
             + "save one with 'a2 snapshot save', copy its keys with 'a2 snapshot restore --into URI --as-new-writes', "
             + "and restart its nodes with empty data directories"
         noteRefusal(Refusal(.otherCluster, text), isTheirs: false, isProved: true, link, now)
-        noteClaim(of: other, theirs, text)
+        noteRival(of: other, theirs, text)
     }
 
     /// A member that restarted empty without --peer has founded a second cluster. Writes to it would be lost.
-    private func noteClaim(of cluster: ClusterID, _ theirs: Introduction, _ text: String) {
+    private func noteRival(of cluster: ClusterID, _ theirs: Introduction, _ text: String) {
         guard theirs.phase == .member, formation.isMember else { return }
         let isAlone = members.present.allSatisfy { $0.node == nodeID }
         if isAlone, theirs.holders.contains(where: { $0.address == settings.advertise }) {
             guard node.writeGate == nil else { return }
-            claimant = cluster
-            node[gate: .claimedByOtherCluster] = WriteGate(
+            rivalCluster = cluster
+            node[gate: .listedByOtherCluster] = WriteGate(
                 "READONLY another cluster lists this node as its member: \(text)")
-        } else if claimant == cluster {
-            dropClaim()
+        } else if rivalCluster == cluster {
+            forgetRival()
         }
     }
 
-    private func dropClaim() {
-        claimant = nil
-        node[gate: .claimedByOtherCluster] = nil
+    private func forgetRival() {
+        rivalCluster = nil
+        node[gate: .listedByOtherCluster] = nil
     }
 }

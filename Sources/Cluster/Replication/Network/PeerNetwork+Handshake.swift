@@ -17,16 +17,16 @@ extension PeerNetwork {
     }
 
     func handshake(_ role: HandshakeRole, helper: UInt8? = nil) -> Handshake {
-        var claims = HandshakeClaims(clusterID: formation.clusterID)
-        claims.helper = helper
-        claims.isJoining = formation.isJoining
-        claims.hasAssignedID = !settings.isNodeNumberGiven
-        claims.isDurable = node.backlog.log != nil
-        claims.companions = peers.map(\.identity.incarnation) + storedResumePoints.map(\.incarnation)
-        describeData(&claims)
-        claims.companions = Set(claims.companions).subtracting([incarnation]).sorted()
+        var profile = HandshakeProfile(clusterID: formation.clusterID)
+        profile.helper = helper
+        profile.isJoining = formation.isJoining
+        profile.hasAssignedID = !settings.isNodeNumberGiven
+        profile.isDurable = node.backlog.log != nil
+        profile.companions = peers.map(\.identity.incarnation) + storedResumePoints.map(\.incarnation)
+        describeData(&profile)
+        profile.companions = Set(profile.companions).subtracting([incarnation]).sorted()
         let nonce = runs.id == nil ? newNonce() : Hello.nonceAnnouncingRuns(UInt64(truncatingIfNeeded: newNonce()))
-        return Handshake(role, identity: identity, nonce: nonce, claims: claims, protocols: spokenProtocols)
+        return Handshake(role, identity: identity, nonce: nonce, profile: profile, protocols: spokenProtocols)
     }
 
     var spokenProtocols: ClosedRange<UInt8> { formatLevel.peerProtocol...settings.readableLevel.peerProtocol }
@@ -158,9 +158,9 @@ extension PeerNetwork {
         // The node may have joined a cluster since it accepted the connection.
         if case .hello(let hello) = message, link.handshake.awaitsHello {
             link.handshake = handshake(.acceptor)
-            link.helper = hello.claims.helper
+            link.helper = hello.profile.helper
         }
-        if case .challenge(let challenge) = message { link.isPeerDurable = challenge.claims.isDurable }
+        if case .challenge(let challenge) = message { link.isPeerDurable = challenge.profile.isDurable }
         if case .runs(let statement) = message { return receive(statement, link, now) }
         guard checkRuns(before: message, link, now) else { return }
         let dialled = link.handshake.dialled
@@ -191,7 +191,7 @@ extension PeerNetwork {
     private func checkRuns(before message: LinkMessage, _ link: PeerLink, _ now: Moment) -> Bool {
         let peer: PeerIdentity? =
             switch message {
-            case .challenge(let challenge) where link.isUpstream && challenge.claims.clusterID == formation.clusterID:
+            case .challenge(let challenge) where link.isUpstream && challenge.profile.clusterID == formation.clusterID:
                 challenge.identity
             case .consent: link.handshake.challenged
             case .welcome: link.handshake.dialled

@@ -66,7 +66,7 @@ public final class PeerNetwork {
     /// The incarnation of this directory by which peers know the node.
     var incarnation: UInt128
     /// Another cluster that lists this node as a member, while this node's cluster has no other.
-    var claimant: ClusterID?
+    var rivalCluster: ClusterID?
     /// The last member that answered has refused this node's name.
     var isRetired = false
     var runs: RunState
@@ -82,7 +82,7 @@ public final class PeerNetwork {
     var counters = ClusterReport()
 
     // The network has no access to the data. The protocol that replicates it answers these questions.
-    var describeData: (inout HandshakeClaims) -> Void = { _ in }
+    var describeData: (inout HandshakeProfile) -> Void = { _ in }
     var hasData: () -> Bool = { false }
     var latestStamp: (Replica) -> Stamp = { _ in .zero }
     var hasHandedOverQuotas: (_ partition: Int, Moment) -> Bool = { _, _ in true }

@@ -265,7 +265,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         recount()
     }
 
-    private func describeData(_ state: inout HandshakeClaims) {
+    private func describeData(_ state: inout HandshakeProfile) {
         state.horizon = horizon
         state.isUnsure = recovery.isUnsure
         // A node that has left sends its old member table but no data.

@@ -54,7 +54,7 @@ public struct Handshake: Sendable {
 
     public let role: HandshakeRole
     private let own: PeerIdentity
-    private let claims: HandshakeClaims
+    private let profile: HandshakeProfile
     /// New for each handshake.
     public let nonce: UInt128
     private let protocols: ClosedRange<UInt8>
@@ -62,13 +62,13 @@ public struct Handshake: Sendable {
 
     public init(
         _ role: HandshakeRole, identity: PeerIdentity, nonce: UInt128,
-        claims: HandshakeClaims = HandshakeClaims(),
+        profile: HandshakeProfile = HandshakeProfile(),
         protocols: ClosedRange<UInt8> = Handshake.lowestProtocol...Handshake.highestProtocol
     ) {
         self.role = role
         own = identity
         self.nonce = nonce
-        self.claims = claims
+        self.profile = profile
         self.protocols = protocols
     }
 
@@ -95,7 +95,7 @@ public struct Handshake: Sendable {
         guard role == .dialler, case .start = state else { return nil }
         let hello = Hello(
             lowestProtocol: protocols.lowerBound, highestProtocol: protocols.upperBound, identity: own, nonce: nonce,
-            claims: claims)
+            profile: profile)
         state = .challengeAwaited
         return .hello(hello)
     }
@@ -168,9 +168,9 @@ public struct Handshake: Sendable {
     private mutating func answer(_ hello: Hello, _ facts: HandshakeFacts) throws(Refusal) -> HandshakeStep {
         try check(hello.lowestProtocol...hello.highestProtocol, of: hello.identity)
         try HandshakeFacts.checkOneself(hello.identity, own)
-        guard facts.linksWithPeers, hello.claims.clusterID == claims.clusterID else { return .unrelated }
+        guard facts.linksWithPeers, hello.profile.clusterID == profile.clusterID else { return .unrelated }
         let version = min(hello.highestProtocol, protocols.upperBound)
-        let challenge = Challenge(protocolVersion: version, identity: own, claims: claims)
+        let challenge = Challenge(protocolVersion: version, identity: own, profile: profile)
         state = .consentAwaited(hello, challenge)
         return .send(.challenge(challenge))
     }
@@ -180,13 +180,13 @@ public struct Handshake: Sendable {
     ) throws(Refusal) -> HandshakeStep {
         let theirs = hello.identity
         try HandshakeFacts.checkDuplicate(theirs, own)
-        try facts.check(theirs, hello.claims)
-        if !claims.isJoining { try facts.checkHistory(theirs, hello.claims, own) }
+        try facts.check(theirs, hello.profile)
+        if !profile.isJoining { try facts.checkHistory(theirs, hello.profile, own) }
         state = .over
         let resume = facts.resumePoint(of: theirs)
         let peer = EstablishedPeer(
             identity: theirs, protocolVersion: challenge.protocolVersion, resume: resume,
-            horizon: hello.claims.horizon, holding: facts.holding)
+            horizon: hello.profile.horizon, holding: facts.holding)
         return .established(peer, send: .welcome(resume: resume, holding: facts.holding))
     }
 
@@ -204,12 +204,12 @@ public struct Handshake: Sendable {
         }
         try HandshakeFacts.checkCluster(theirs, own)
         try HandshakeFacts.checkOneself(theirs, own)
-        guard challenge.claims.clusterID == claims.clusterID else {
+        guard challenge.profile.clusterID == profile.clusterID else {
             throw Refusal(.unexpectedMessage, "\(theirs.label) has answered for another cluster")
         }
         // If two nodes claim one id, the acceptor decides which is refused, after the dialler has consented.
-        try facts.check(theirs, challenge.claims)
-        state = .welcomeAwaited(theirs, version: challenge.protocolVersion, horizon: challenge.claims.horizon)
+        try facts.check(theirs, challenge.profile)
+        state = .welcomeAwaited(theirs, version: challenge.protocolVersion, horizon: challenge.profile.horizon)
         return .consent
     }
 

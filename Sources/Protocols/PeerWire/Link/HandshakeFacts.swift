@@ -41,22 +41,22 @@ public struct HandshakeFacts: Sendable {
     }
 
     /// The checks that run once the peer has proved that it belongs to the cluster.
-    func check(_ theirs: PeerIdentity, _ claims: HandshakeClaims) throws(Refusal) {
+    func check(_ theirs: PeerIdentity, _ profile: HandshakeProfile) throws(Refusal) {
         try checkGone(theirs)
-        if claims.isJoining, table.isRetired(name: theirs.name) {
+        if profile.isJoining, table.isRetired(name: theirs.name) {
             throw Refusal(.idTaken, "\(theirs.label) was removed from the cluster: 'a2 cluster add' lets it join again")
         }
-        if claims.isJoining, claims.hasAssignedID { try checkHolder(theirs) }
+        if profile.isJoining, profile.hasAssignedID { try checkHolder(theirs) }
         for other in connected { try Self.checkDuplicate(theirs, other) }
-        if claims.isJoining, claims.isDurable { try checkSoleCopies(theirs) }
-        try checkPast(theirs, isUnsure: claims.isUnsure)
-        try checkCompanions(claims.companions, of: theirs)
+        if profile.isJoining, profile.isDurable { try checkSoleCopies(theirs) }
+        try checkPast(theirs, isUnsure: profile.isUnsure)
+        try checkCompanions(profile.companions, of: theirs)
     }
 
     /// Every member may have forgotten its promise since the joiner collected it.
     private func checkHolder(_ theirs: PeerIdentity) throws(Refusal) {
         guard !knows(theirs), let holder = holders.first(where: { $0.nodeID == theirs.node }),
-            holder.name != theirs.name, holder.claim != .former
+            holder.name != theirs.name, holder.status != .former
         else { return }
         throw Refusal(
             .idTaken, "the node id of \(theirs.label) belongs to \(holder.name): the node will request another id")
@@ -108,11 +108,11 @@ public struct HandshakeFacts: Sendable {
 
     /// Two groups that were restored from one backup have the same cluster id. Once each has settled writes without the
     /// other, they cannot merge.
-    func checkHistory(_ theirs: PeerIdentity, _ claims: HandshakeClaims, _ own: PeerIdentity) throws(Refusal) {
-        guard !claims.isJoining, !claims.companions.isEmpty, !knows(theirs),
+    func checkHistory(_ theirs: PeerIdentity, _ profile: HandshakeProfile, _ own: PeerIdentity) throws(Refusal) {
+        guard !profile.isJoining, !profile.companions.isEmpty, !knows(theirs),
             table.hasNode(besides: own.node),
             !table.entries.contains(where: { entry in
-                claims.companions.contains { Incarnation.isOfOneDirectory($0, entry.incarnation) }
+                profile.companions.contains { Incarnation.isOfOneDirectory($0, entry.incarnation) }
             })
         else { return }
         throw Refusal(

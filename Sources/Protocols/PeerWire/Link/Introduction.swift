@@ -70,7 +70,7 @@ public struct Introduction: Equatable, Sendable {
 }
 
 public struct NodeIDHolder: Equatable, Sendable {
-    public enum Claim: Equatable, Sendable {
+    public enum Status: Equatable, Sendable {
         case promised
         case member(PeerAddress)
         /// The node has left or was expelled. Its id stays reserved for its name until its removal is complete.
@@ -79,13 +79,13 @@ public struct NodeIDHolder: Equatable, Sendable {
 
     public var nodeID: UInt8
     public var name: String
-    public var claim: Claim
+    public var status: Status
 
-    public init(_ nodeID: UInt8, name: String, _ claim: Claim) {
+    public init(_ nodeID: UInt8, name: String, _ status: Status) {
         self.nodeID = nodeID
         self.name = name
-        self.claim = claim
+        self.status = status
     }
 
-    public var address: PeerAddress? { if case .member(let address) = claim { address } else { nil } }
+    public var address: PeerAddress? { if case .member(let address) = status { address } else { nil } }
 }

@@ -144,17 +144,17 @@ public struct Hello: Equatable, Sendable {
     public var identity: PeerIdentity
     /// New for each handshake, so that a node can detect that it has dialled itself.
     public var nonce: UInt128
-    public var claims: HandshakeClaims
+    public var profile: HandshakeProfile
 
     public init(
         lowestProtocol: UInt8, highestProtocol: UInt8, identity: PeerIdentity, nonce: UInt128,
-        claims: HandshakeClaims = HandshakeClaims()
+        profile: HandshakeProfile = HandshakeProfile()
     ) {
         self.lowestProtocol = lowestProtocol
         self.highestProtocol = highestProtocol
         self.identity = identity
         self.nonce = nonce
-        self.claims = claims
+        self.profile = profile
     }
 }
 
@@ -162,17 +162,17 @@ public struct Challenge: Equatable, Sendable {
     /// The version both will speak from here on.
     public var protocolVersion: UInt8
     public var identity: PeerIdentity
-    public var claims: HandshakeClaims
+    public var profile: HandshakeProfile
 
-    public init(protocolVersion: UInt8, identity: PeerIdentity, claims: HandshakeClaims = HandshakeClaims()) {
+    public init(protocolVersion: UInt8, identity: PeerIdentity, profile: HandshakeProfile = HandshakeProfile()) {
         self.protocolVersion = protocolVersion
         self.identity = identity
-        self.claims = claims
+        self.profile = profile
     }
 }
 
 /// A node's membership state, which both ends of a handshake report.
-public struct HandshakeClaims: Equatable, Sendable {
+public struct HandshakeProfile: Equatable, Sendable {
     public var clusterID: ClusterID?
     /// An upper bound on the cuts in the cluster; zero for a node that has never had a peer.
     public var horizon: Stamp

@@ -122,21 +122,21 @@ extension LinkMessage {
             let highest = reader.byte()
             guard lowest <= highest, var identity = reader.identity() else { return nil }
             let nonce = reader.littleEndian(UInt128.self)
-            guard let claims = reader.claims(protocolVersion: highest),
+            guard let profile = reader.profile(protocolVersion: highest),
                 reader.finish(&identity, protocolVersion: highest)
             else { return nil }
             return .hello(
                 Hello(
                     lowestProtocol: lowest, highestProtocol: highest, identity: identity, nonce: nonce,
-                    claims: claims))
+                    profile: profile))
         case .challenge:
             let version = reader.byte()
-            guard var identity = reader.identity(), let claims = reader.claims(protocolVersion: version),
+            guard var identity = reader.identity(), let profile = reader.profile(protocolVersion: version),
                 reader.finish(&identity, protocolVersion: version)
             else {
                 return nil
             }
-            return .challenge(Challenge(protocolVersion: version, identity: identity, claims: claims))
+            return .challenge(Challenge(protocolVersion: version, identity: identity, profile: profile))
         case .consent: return .consent
         case .greeting:
             let version = reader.byte()
@@ -268,23 +268,23 @@ extension ByteReader {
             clientPort: littleEndian(UInt16.self))
     }
 
-    fileprivate mutating func claims(protocolVersion: UInt8) -> HandshakeClaims? {
+    fileprivate mutating func profile(protocolVersion: UInt8) -> HandshakeProfile? {
         // Older versions have other fields here. The handshake refuses them by their number.
         if protocolVersion < Handshake.lowestProtocol {
             _ = rest()
-            return HandshakeClaims()
+            return HandshakeProfile()
         }
-        var claims = HandshakeClaims(clusterID: ClusterID(rawValue: littleEndian(UInt128.self)), horizon: stamp())
+        var profile = HandshakeProfile(clusterID: ClusterID(rawValue: littleEndian(UInt128.self)), horizon: stamp())
         guard let isUnsure = flag(), let isJoining = flag(), let hasAssignedID = flag(), let isDurable = flag(),
             let companions = list(atMost: .max, { $0.littleEndian(UInt128.self) })
         else { return nil }
-        claims.isUnsure = isUnsure
-        claims.isJoining = isJoining
-        claims.hasAssignedID = hasAssignedID
-        claims.isDurable = isDurable
-        claims.companions = companions
-        claims.helper = nodeID()
-        return claims
+        profile.isUnsure = isUnsure
+        profile.isJoining = isJoining
+        profile.hasAssignedID = hasAssignedID
+        profile.isDurable = isDurable
+        profile.companions = companions
+        profile.helper = nodeID()
+        return profile
     }
 
     /// Reads the node id at the end of a handshake's message. Release 0.9 sends none, and a later one may append fields.

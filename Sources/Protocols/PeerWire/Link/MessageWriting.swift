@@ -194,12 +194,12 @@ extension ByteBuffer {
             append(hello.highestProtocol)
             append(hello.identity)
             append(littleEndian: hello.nonce)
-            append(hello.claims)
+            append(hello.profile)
             appendNode(of: hello.identity)
         case .challenge(let challenge):
             append(challenge.protocolVersion)
             append(challenge.identity)
-            append(challenge.claims)
+            append(challenge.profile)
             appendNode(of: challenge.identity)
         case .consent: break
         case .welcome(let resume, let holding):
@@ -256,15 +256,15 @@ extension ByteBuffer {
         heartbeat.shares.encode(to: &self)
     }
 
-    private mutating func append(_ claims: HandshakeClaims) {
-        append(littleEndian: claims.clusterID?.rawValue ?? 0)
-        append(littleEndian: claims.horizon.rawValue)
-        for flag in [claims.isUnsure, claims.isJoining, claims.hasAssignedID, claims.isDurable] {
+    private mutating func append(_ profile: HandshakeProfile) {
+        append(littleEndian: profile.clusterID?.rawValue ?? 0)
+        append(littleEndian: profile.horizon.rawValue)
+        for flag in [profile.isUnsure, profile.isJoining, profile.hasAssignedID, profile.isDurable] {
             append(UInt8(flag ? 1 : 0))
         }
-        append(varint: claims.companions.count)
-        for incarnation in claims.companions { append(littleEndian: incarnation) }
-        append(claims.helper ?? 0)
+        append(varint: profile.companions.count)
+        for incarnation in profile.companions { append(littleEndian: incarnation) }
+        append(profile.helper ?? 0)
     }
 
     private mutating func append(_ introduction: Introduction) {
@@ -290,7 +290,7 @@ extension ByteBuffer {
         for holder in holders {
             append(holder.nodeID)
             append(text: holder.name, bytesMax: MessageEnvelope.nameBytesMax)
-            append(UInt8(holder.claim == .promised ? 0 : holder.claim == .former ? 1 : 2))
+            append(UInt8(holder.status == .promised ? 0 : holder.status == .former ? 1 : 2))
             if let address = holder.address { append(address) }
         }
     }
