@@ -120,7 +120,7 @@ import Testing
             "Sources/Node/NodeState/Listening/PartitionListeners.swift": "guarded by the lock of its partition",
             "Sources/Server/Server/Clients/KeyMigrator.swift":
                 "only the thread that has taken an idle connection uses it",
-            "Sources/Node/NodeState/Search/IndexDirectory.swift":
+            "Sources/Node/NodeState/Search/IndexRegistry.swift":
                 "a definition never changes, and a cursor has one holder",
             "Sources/Node/Commands/Indexes/SearchIndex.swift": "a definition never changes",
             "Sources/Node/Commands/Indexes/QueryTask.swift": "only the thread that has taken a cursor uses it",

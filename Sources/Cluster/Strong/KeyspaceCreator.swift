@@ -123,7 +123,7 @@ struct KeyspaceCreator {
     // MARK: Creations
 
     mutating func step(
-        _ contents: KeyspaceDirectory.Contents, mayWrite: Bool, answers: inout [CatalogKeeper.Answer], now: Int64
+        _ contents: KeyspaceRegistry.Contents, mayWrite: Bool, answers: inout [CatalogKeeper.Answer], now: Int64
     ) -> [Transaction] {
         nextStepMilliseconds = .max
         for definition in contents.declared {
@@ -168,8 +168,7 @@ struct KeyspaceCreator {
         }
     }
 
-    private mutating func declare(_ definition: KeyspaceDefinition, _ contents: KeyspaceDirectory.Contents, now: Int64)
-    {
+    private mutating func declare(_ definition: KeyspaceDefinition, _ contents: KeyspaceRegistry.Contents, now: Int64) {
         if let open = contents.map.keyspaces.first(where: { $0.isOpen && $0.definition.covers(definition) }) {
             let isMismatch = (open.definition.scope == .local) != (definition.scope == .local)
             if isMismatch, reportedScopeMismatches.insert(open.id).inserted {

@@ -28,14 +28,14 @@ public final class Node: Sendable {
     public let identity: NodeIdentity
     public let process: ProcessInterface
     public let scripts = ScriptStore()
-    public let users: UserDirectory
+    public let users: UserRegistry
     public let quotas: QuotaCoordinator
     public let clientEvents: ClientEvents
     public let listeners: Listeners
     public let memory: MemoryBudget
     public let configuration: NodeConfiguration
     public let cluster = ClusterStatus()
-    public let indexes = IndexDirectory()
+    public let indexes = IndexRegistry()
     public let health = HealthMonitor()
     public let parked = ParkedPartitions()
     public let quarantine = Quarantine()
@@ -61,7 +61,7 @@ public final class Node: Sendable {
         self.identity = identity
         self.process = process
         memory = MemoryBudget(pages: partitions[0].pointee.pages)
-        users = UserDirectory(commands)
+        users = UserRegistry(commands)
         quotas = QuotaCoordinator(node: id ?? replica.impliedNode)
         clientEvents = ClientEvents(loopCount: identity.loopCount)
         listeners = Listeners(partitions, clientEvents)

@@ -30,7 +30,7 @@ public struct HostLocking: PartitionLocking {
 public struct KeyspaceAccess: Sendable {
     /// Waits for the answer. Nil if none came within strong-timeout.
     public let callOwner: @Sendable (OwnerCall) -> [UInt8]?
-    /// Wakes the event loops, and returns the `KeyspaceDirectory.generation` that all of them follow.
+    /// Wakes the event loops, and returns the `KeyspaceRegistry.generation` that all of them follow.
     public let followedGeneration: @Sendable () -> UInt64
     public let requestSync: @Sendable () -> Void
     /// The reply is a status or an error, with its `+` or `-`.

@@ -17,7 +17,7 @@ public struct SessionContext {
     /// The id of the client if it tracks with NOLOOP; otherwise 0.
     public var quietClient: UInt64 = 0
     public var address: [UInt8] = []
-    /// See `UserDirectory.portableRules`. Empty for a user who may do everything.
+    /// See `UserRegistry.portableRules`. Empty for a user who may do everything.
     public var user: [UInt8] = []
     /// The digits of the scripts that EVALSHA names, and their texts once the receiver has asked for them.
     public var scriptHashes: [[UInt8]] = []

@@ -18,7 +18,7 @@ import Synchronization
 /// The times from which partitions have been leaving.
 struct LeavingTimes {
     var sinceMilliseconds = [Int64?](repeating: nil, count: Slots.partitionCount)
-    /// The version of the `HoldingDirectory` that announced the latest of them.
+    /// The version of the `HoldingRegistry` that announced the latest of them.
     var version: UInt64 = 0
     var awaitingQuotas = PartitionSet()
 }

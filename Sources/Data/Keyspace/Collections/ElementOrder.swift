@@ -17,12 +17,12 @@ struct ElementOrder: ~Copyable {
     var hiddenUpToMilliseconds = Int64.min
     var survivors = SurvivingFields()
     /// For a document.
-    var directories = CellDirectories()
-    var footprintBytes: Int { MemoryLayout<ElementOrder>.stride + tree.footprintBytes + directories.footprintBytes }
+    var lookups = CellLookups()
+    var footprintBytes: Int { MemoryLayout<ElementOrder>.stride + tree.footprintBytes + lookups.footprintBytes }
 
     fileprivate mutating func removeAll(isKnown: Bool, _ ownedBytes: inout Int) {
-        ownedBytes -= tree.footprintBytes + directories.footprintBytes
-        directories = CellDirectories()
+        ownedBytes -= tree.footprintBytes + lookups.footprintBytes
+        lookups = CellLookups()
         tree = OrderedTree()
         changed.removeAll()
         self.isKnown = isKnown
@@ -74,8 +74,8 @@ extension UnsafeMutablePointer<Collection> {
     @inline(__always)
     func unorder(_ entry: Entry, _ ownedBytes: inout Int) {
         guard let order = pointee.order, entry.isOrdered else { return }
-        if order.pointee.directories.footprintBytes > 0 {
-            order.pointee.directories.forget(cell: pointee.storage.hash(of: entry.key), &ownedBytes)
+        if order.pointee.lookups.footprintBytes > 0 {
+            order.pointee.lookups.forget(cell: pointee.storage.hash(of: entry.key), &ownedBytes)
         }
         if order.pointee.isKnown {
             let before = order.pointee.tree.footprintBytes

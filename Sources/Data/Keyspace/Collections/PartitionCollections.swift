@@ -205,7 +205,7 @@ extension UnsafeMutablePointer<Collection> {
         pointee.elementsNamed = 0
         if pointee.type.hasRootCell {
             partition.collections.strayEdits.noteFrame(in: self, isOwn: isOwnFrame)
-            pointee.order?.pointee.directories.forgetCounts(&partition.ownedBytes)
+            pointee.order?.pointee.lookups.forgetCounts(&partition.ownedBytes)
         }
         if pointee.storage.count == 0 { forget(&partition) } else { update(isWritten: !stamp.isZero, &partition) }
     }

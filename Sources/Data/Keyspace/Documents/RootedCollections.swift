@@ -72,11 +72,11 @@ public struct OrderedCells {
     public var hashSeed: UInt64 { key.partition.pointee.hashSeed }
 
     /// What `derive` gives for the bytes at an offset of a loose cell. It is kept until that cell changes.
-    public func directory(inCell name: ByteView, at offset: Int, derive: () -> [UInt32]) -> [UInt32] {
+    public func lookup(inCell name: ByteView, at offset: Int, derive: () -> [UInt32]) -> [UInt32] {
         let hash = collection.pointee.storage.hash(of: name)
         guard let order = collection.pointee.order, collection.pointee.storage.find(name, hash)?.entry.isOrdered == true
         else { return derive() }
-        return order.pointee.directories.words(
+        return order.pointee.lookups.words(
             cell: hash, at: offset, &key.partition.pointee.ownedBytes, derive: derive)
     }
 
@@ -85,15 +85,15 @@ public struct OrderedCells {
         guard let order = collection.pointee.order, !collection.pointee.isTouched,
             collection.pointee.flaggedHorizon == 0
         else { return derive() }
-        if let known = order.pointee.directories.counts[name] { return known }
+        if let known = order.pointee.lookups.counts[name] { return known }
         let count = derive()
-        order.pointee.directories.keep(count, ofNode: name, &key.partition.pointee.ownedBytes)
+        order.pointee.lookups.keep(count, ofNode: name, &key.partition.pointee.ownedBytes)
         return count
     }
 }
 
-/// The directories of the large containers in a document's cells, by the hash of the cell's name and their offset.
-struct CellDirectories {
+/// The lookups of the large containers in a document's cells, by the hash of the cell's name and their offset.
+struct CellLookups {
     private var words: [UInt64: [Int: [UInt32]]] = [:]
     /// The sizes of large objects that have many edits, by the names of their nodes.
     fileprivate private(set) var counts: [[UInt8]: Int] = [:]

@@ -6,7 +6,7 @@ import A2CIntrinsics
 import A2CRDT
 
 struct CellSequence {
-    private var blocks = BlockDirectory()
+    private var blocks = BlockLookup()
     private var templates = FieldTemplates()
     private var prefixes = NamePrefixes()
     let memory: BlockMemory
@@ -346,7 +346,7 @@ struct CellSequence {
 
     mutating func removeAll(where isRemoved: (Stamp) -> Bool, _ removed: (PackedCell) -> Void) {
         var former = self
-        blocks = BlockDirectory()
+        blocks = BlockLookup()
         PackedCell.withScratch { scratch in
             former.visitCursors(0..<former.count, reversed: false) { cursor in
                 if isRemoved(Stamp(rawValue: cursor.head.stamp)) {

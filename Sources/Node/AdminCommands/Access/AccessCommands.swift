@@ -131,7 +131,7 @@ private func aclList(_ call: inout Invocation) throws(CommandError) {
 private func aclGetUser(_ call: inout Invocation) throws(CommandError) {
     let name = call.arguments[2].array
     guard let rules = call.node.users[name]?.rules else { return call.reply.null() }
-    let flags = rules.flags + (UserDirectory.hasConflict(call.node.users.facts(of: name)) ? ["conflict"] : [])
+    let flags = rules.flags + (UserRegistry.hasConflict(call.node.users.facts(of: name)) ? ["conflict"] : [])
     call.reply.map(6)
     call.reply.bulk("flags")
     call.reply.set(flags.count)

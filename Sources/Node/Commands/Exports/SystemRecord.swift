@@ -79,15 +79,15 @@ public enum SystemRecord: CaseIterable, Sendable {
             ) { $0.map { Entry($0.name, "FUNCTION LOAD", [$0.value]) } }
         case .indexes:
             Row(
-                key: system(IndexDirectory.key), exports: ofIndexes, replacement: .removal("FT.DROPINDEX"),
+                key: system(IndexRegistry.key), exports: ofIndexes, replacement: .removal("FT.DROPINDEX"),
                 moduleDatabase: DerivedIndex.database, list: Self.indexes)
         case .aliases:
             Row(
-                key: system(IndexDirectory.key), exports: ofIndexes, replacement: .removal("FT.ALIASDEL"),
+                key: system(IndexRegistry.key), exports: ofIndexes, replacement: .removal("FT.ALIASDEL"),
                 moduleDatabase: DerivedIndex.database, list: Self.aliases)
         case .dictionaries:
             Row(
-                key: system(IndexDirectory.key), exports: ofIndexes, replacement: .inverse("FT.DICTDEL"),
+                key: system(IndexRegistry.key), exports: ofIndexes, replacement: .inverse("FT.DICTDEL"),
                 moduleDatabase: DerivedIndex.database, list: Self.dictionaryWords)
         case .users:
             Row(key: system(StoredUsers.key), exports: [.backup, .directory], replacement: .none, list: Self.users)
@@ -149,7 +149,7 @@ public enum SystemRecord: CaseIterable, Sendable {
         return catalog.entries.filter(\.holdsKeys).compactMap(\.definition).sorted { $0.name < $1.name }.map(\.entry)
     }
 
-    private static func indexFields(_ fields: [(name: [UInt8], value: [UInt8])], of kind: IndexDirectory.FieldKind)
+    private static func indexFields(_ fields: [(name: [UInt8], value: [UInt8])], of kind: IndexRegistry.FieldKind)
         -> [(name: [UInt8], value: [UInt8])]
     {
         fields.filter { $0.name.first == kind.rawValue }.map { (Array($0.name.dropFirst()), $0.value) }
@@ -176,7 +176,7 @@ public enum SystemRecord: CaseIterable, Sendable {
     /// One entry for each word, so that an undo restores those that a dictionary lacks.
     private static func dictionaryWords(_ fields: [(name: [UInt8], value: [UInt8])]) -> [Entry] {
         indexFields(fields, of: .dictionaryWord).compactMap { name, _ in
-            IndexDirectory.dictionaryWord(inField: name).map { Entry(name, "FT.DICTADD", [$0.dictionary, $0.word]) }
+            IndexRegistry.dictionaryWord(inField: name).map { Entry(name, "FT.DICTADD", [$0.dictionary, $0.word]) }
         }
     }
 
@@ -185,9 +185,9 @@ public enum SystemRecord: CaseIterable, Sendable {
         for (name, fact) in members.compactMap({ UserFact.parse(member: $0.name) }) {
             facts[name, default: []].insert(fact)
         }
-        let directory = UserDirectory(.shared)
-        _ = directory.adopt(facts)
-        return directory.all.map {
+        let registry = UserRegistry(.shared)
+        _ = registry.adopt(facts)
+        return registry.all.map {
             Entry($0.name, "ACL SETUSER", [$0.name] + "reset".commandWords + $0.rules.text.words)
         }
     }

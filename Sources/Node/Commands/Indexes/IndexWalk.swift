@@ -257,6 +257,6 @@ final class IndexWalk: Walk {
 extension PartitionVisit {
     /// The partition must be `StoredIndexes.partition`.
     public func storedIndexes(_ node: Node) -> StoredIndexes {
-        StoredIndexes(node.indexes, hash: key(IndexDirectory.key, database: StoredUsers.database))
+        StoredIndexes(node.indexes, hash: key(IndexRegistry.key, database: StoredUsers.database))
     }
 }

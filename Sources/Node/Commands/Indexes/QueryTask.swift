@@ -256,7 +256,7 @@ public final class QueryCursor: StoredCursor, @unchecked Sendable {
         unread = unread.dropFirst(rowsPerRead)
         let hasMore = !unread.isEmpty
         if hasMore, !node.indexes.store(self, as: id, nowMilliseconds: nowMilliseconds, node.memory) {
-            throw .built("ERR this node has \(IndexDirectory.cursorCountMax) open cursors already")
+            throw .built("ERR this node has \(IndexRegistry.cursorCountMax) open cursors already")
         }
         reply.array(2)
         next.write(to: &reply)

@@ -44,7 +44,7 @@ public final class SearchIndex: StoredIndex, @unchecked Sendable {
     /// Nil for bytes that no FT.CREATE of this version has written. Those of a known index are not parsed again.
     /// Release 0.11 has appended a time for SKIPINITIALSCAN. Without that option the index would find keys that it has
     /// left out, so it counts as missing.
-    static func reading(_ bytes: ByteView, known: IndexDirectory.Contents) -> SearchIndex? {
+    static func reading(_ bytes: ByteView, known: IndexRegistry.Contents) -> SearchIndex? {
         var reader = ByteReader(bytes)
         let all = reader.words()
         guard reader.isValid, reader.isAtEnd, let name = all.first else { return nil }
@@ -91,17 +91,17 @@ func searching<Result>(_ body: () throws(SearchError) -> Result) throws(CommandE
 /// The stored hash. Its partition must be locked.
 public struct StoredIndexes {
     private let hash: KeyHandle
-    private let directory: IndexDirectory
+    private let registry: IndexRegistry
 
     public static var partition: Int { StoredUsers.partition }
 
-    init(_ directory: IndexDirectory, hash: KeyHandle) {
-        self.directory = directory
+    init(_ registry: IndexRegistry, hash: KeyHandle) {
+        self.registry = registry
         self.hash = hash
     }
 
     /// Nil removes the field. Call `publish` after the last change.
-    public func set(_ kind: IndexDirectory.FieldKind, named name: [UInt8], to value: [UInt8]?) {
+    public func set(_ kind: IndexRegistry.FieldKind, named name: [UInt8], to value: [UInt8]?) {
         ([kind.rawValue] + name).withView { field in
             guard let value else {
                 _ = hash.makeCollection(.hash)?.remove(field)
@@ -113,7 +113,7 @@ public struct StoredIndexes {
 
     /// Removes definitions, and their aliases.
     public func remove(where isMeant: ([UInt8]) -> Bool) {
-        let contents = directory.contents
+        let contents = registry.contents
         for index in contents.indexes where isMeant(index.name) { set(.definition, named: index.name, to: nil) }
         let aliases = contents.aliases.filter { isMeant($0.value) }.keys
         for alias in aliases.sorted(by: { $0.lexicographicallyPrecedes($1) }) { set(.alias, named: alias, to: nil) }
@@ -122,14 +122,14 @@ public struct StoredIndexes {
 
     /// Shows the stored definitions to the node's threads.
     func publish() {
-        let known = directory.contents
-        var contents = IndexDirectory.Contents()
+        let known = registry.contents
+        var contents = IndexRegistry.Contents()
         hash.peekCollection()?.forEach { field in
             let name = Array(field.name.raw.dropFirst())
             field.withBytes { value in
-                switch field.name.raw.first.flatMap(IndexDirectory.FieldKind.init) {
+                switch field.name.raw.first.flatMap(IndexRegistry.FieldKind.init) {
                 case .dictionaryWord:
-                    if let (dictionary, word) = IndexDirectory.dictionaryWord(inField: name) {
+                    if let (dictionary, word) = IndexRegistry.dictionaryWord(inField: name) {
                         contents.dictionaries[dictionary, default: []].insert(word)
                     }
                 case .alias: contents.aliases[name] = value.array
@@ -145,13 +145,13 @@ public struct StoredIndexes {
         // One region may add an alias while another drops the index.
         let names = Set(contents.indexes.map(\.name))
         contents.aliases = contents.aliases.filter { names.contains($0.value) }
-        directory.adopt(contents)
+        registry.adopt(contents)
     }
 }
 
 extension Invocation {
     public var storedIndexes: StoredIndexes {
-        StoredIndexes(node.indexes, hash: systemKey(named: IndexDirectory.key, database: StoredUsers.database))
+        StoredIndexes(node.indexes, hash: systemKey(named: IndexRegistry.key, database: StoredUsers.database))
     }
 
     /// The caller holds `StoredUsers.partition`.
@@ -160,7 +160,7 @@ extension Invocation {
     }
 }
 
-extension IndexDirectory {
+extension IndexRegistry {
     /// Only one database has indexes.
     public func index(_ name: ByteView, for session: borrowing Session) -> SearchIndex? {
         session.database == DerivedIndex.database ? contents.index(namedOrAliased: name.array) as? SearchIndex : nil

@@ -58,7 +58,7 @@ public struct KeySplit {
 public struct Topology {
     var keyspaces: KeyspaceMap?
     /// Without these, a command for an index spans no keyspace, and its handler refuses to run if it should.
-    var indexes: IndexDirectory?
+    var indexes: IndexRegistry?
     var isSpread = false
     var migration: MigrationView?
 

@@ -46,7 +46,7 @@ struct TouchedKeyspaces {
 
     mutating func add(
         _ command: Command.Reference, _ arguments: Arguments, database: Int, in map: KeyspaceMap,
-        indexes: IndexDirectory?
+        indexes: IndexRegistry?
     ) {
         let reach = command.pointee.reach
         switch reach {

@@ -58,17 +58,17 @@ extension DocumentNode {
         }
     }
 
-    private var directory: (directory: ChildDirectory, seed: UInt64)? {
-        guard ChildDirectory.isWorthwhile(for: packed), case .stored(let cells) = cells else { return nil }
+    private var lookup: (lookup: ChildLookup, seed: UInt64)? {
+        guard ChildLookup.isWorthwhile(for: packed), case .stored(let cells) = cells else { return nil }
         let cellName = holder.map(self.cells.name(at:)) ?? ValueType.rootCellName.array
         let words = cellName.withView {
-            cells.directory(inCell: $0, at: name.offset) { ChildDirectory.words(of: packed, seed: cells.hashSeed) }
+            cells.lookup(inCell: $0, at: name.offset) { ChildLookup.words(of: packed, seed: cells.hashSeed) }
         }
-        return (ChildDirectory(words: words), cells.hashSeed)
+        return (ChildLookup(words: words), cells.hashSeed)
     }
 
     private func packedChild(at index: Int) -> (name: ByteView, value: PackedValue)? {
-        if index >= 16, let (directory, _) = directory { return directory.child(at: index, of: packed) }
+        if index >= 16, let (lookup, _) = lookup { return lookup.child(at: index, of: packed) }
         var children = packed.children
         for _ in 0..<min(index, packed.count) { _ = children.next() }
         return children.next()
@@ -79,13 +79,13 @@ extension DocumentNode {
     /// Nil if it is gone.
     private func packedMember(_ name: ByteView) -> (offset: Int, element: (name: ByteView, value: PackedValue))? {
         if isCleared { return nil }
-        guard let (directory, seed) = directory else {
+        guard let (lookup, seed) = lookup else {
             return packed.children.enumerated().first { $0.element.name == name }.flatMap {
                 isGone($0.offset) ? nil : $0
             }
         }
-        guard let index = directory.index(ofMember: name, in: packed, seed: seed), !isGone(index) else { return nil }
-        return directory.child(at: index, of: packed).map { (index, $0) }
+        guard let index = lookup.index(ofMember: name, in: packed, seed: seed), !isGone(index) else { return nil }
+        return lookup.child(at: index, of: packed).map { (index, $0) }
     }
 
     /// Nil also if this is no object.

@@ -108,7 +108,7 @@ public struct PathEvaluator {
         throws(CommandError)
     {
         try spend(
-            steps: 1 + (ChildDirectory.isWorthwhile(for: node.packed) ? 0 : node.packed.count / Self.childrenPerStep))
+            steps: 1 + (ChildLookup.isWorthwhile(for: node.packed) ? 0 : node.packed.count / Self.childrenPerStep))
         switch selector {
         case .name(let name): try keep(name.withView(node.member), in: &found)
         case .index(let index) where node.kind == .array:

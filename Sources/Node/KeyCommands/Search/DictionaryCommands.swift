@@ -51,7 +51,7 @@ extension Invocation {
     /// Nil removes them.
     fileprivate func store(words: [[UInt8]], as value: [UInt8]?) {
         for word in words {
-            let field = IndexDirectory.field(of: word, inDictionary: arguments[1].array)
+            let field = IndexRegistry.field(of: word, inDictionary: arguments[1].array)
             storedIndexes.set(.dictionaryWord, named: field, to: value)
         }
         readIndexes()

@@ -123,7 +123,7 @@ public final class Access: Sendable {
 public struct ListableKeys: Sendable {
     /// Nil for a user without restrictions.
     fileprivate let selectors: [Selector]?
-    /// See `KeyspaceDirectory.Contents.hiding`.
+    /// See `KeyspaceRegistry.Contents.hiding`.
     public var hidden: [KeyspaceDefinition] = []
 
     public static let all = ListableKeys(selectors: nil)

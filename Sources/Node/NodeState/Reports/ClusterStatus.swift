@@ -7,12 +7,12 @@ import Synchronization
 public struct ClusterStatus: ~Copyable, Sendable {
     private let report = Guarded(ClusterReport())
     public let acknowledgements = PeerAcknowledgements()
-    public let keyspaces = KeyspaceDirectory()
-    public let plans = PlanDirectory()
+    public let keyspaces = KeyspaceRegistry()
+    public let plans = PlanRegistry()
     public let routing = RoutingStatus()
     public let source = SourceStatus()
-    public let records = RecordDirectory()
-    public let holdings = HoldingDirectory()
+    public let records = ClusterRecordRegistry()
+    public let holdings = HoldingRegistry()
     /// Client writes wait until this monotonic time; see `WriteThrottle`.
     public let throttledUntilMilliseconds = Atomic<Int64>(0)
     /// A2.DEBUG PEERPORT.

@@ -71,7 +71,7 @@ public final class RoutingStatus: Sendable {
 }
 
 extension Node {
-    /// The loop runs no command that it admitted under an earlier `HoldingDirectory.version`, so the partitions that
+    /// The loop runs no command that it admitted under an earlier `HoldingRegistry.version`, so the partitions that
     /// stopped taking clients up to then may be dropped.
     public func noteRouting(by version: UInt64, onLoop loop: Int) {
         cluster.routing.noteAdopted(version, byLoop: loop) {

@@ -9,7 +9,7 @@ import A2Strong
 enum LoopMessage: Sendable {
     /// A connection that another loop has accepted.
     case adopt(descriptor: Int32, client: UInt64, isInReserve: Bool)
-    /// A connection from this process, for `UserDirectory.replicaReader`.
+    /// A connection from this process, for `UserRegistry.replicaReader`.
     case adoptReader(descriptor: Int32, client: UInt64)
     /// Another thread has a request for the owner of a keyspace.
     case ownerCall(OwnerCall, reply: Mailbox<[UInt8]?>)

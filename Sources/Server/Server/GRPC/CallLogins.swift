@@ -23,7 +23,7 @@ struct CallLogins {
 
     /// `certified` is the user that the client's certificate names.
     mutating func verdict(
-        on authorization: [UInt8]?, certified: @autoclosure () -> [UInt8]?, _ users: UserDirectory
+        on authorization: [UInt8]?, certified: @autoclosure () -> [UInt8]?, _ users: UserRegistry
     ) throws(CallStatus) -> Verdict {
         let current = users.generation
         if exchange(&generation, with: current) != current { accepted = [] }

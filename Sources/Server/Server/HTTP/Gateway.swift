@@ -6,7 +6,7 @@ import A2RESP
 
 struct HTTPRoute {
     /// The login that a route requires. With `permittedUser` the commands run as the client's user, and otherwise as
-    /// `UserDirectory.observer`.
+    /// `UserRegistry.observer`.
     enum Access { case permittedUser, anyUser, anyone }
 
     /// The other commands run only if this one succeeds: after a rejected MULTI they would run one by one.

@@ -5,8 +5,7 @@ import A2NodeState
 
 extension HTTPRequest {
     /// Nil where the default user needs none.
-    func credentials(_ users: UserDirectory, isLocal: Bool) throws(HTTPResponse) -> (user: [UInt8], password: [UInt8])?
-    {
+    func credentials(_ users: UserRegistry, isLocal: Bool) throws(HTTPResponse) -> (user: [UInt8], password: [UInt8])? {
         let host = fields["host"] ?? ""
         let origins = ["http://" + host, "https://" + host]
         let isOwnOrigin = fields["origin"].map(origins.contains) ?? true
@@ -33,7 +32,7 @@ extension HTTPRequest {
     }
 }
 
-extension UserDirectory {
+extension UserRegistry {
     /// Reads "Bearer PASSWORD", "Bearer USER:PASSWORD" or "Basic ...". The user is nil if it does not exist.
     func login(authorization: String?) -> (name: [UInt8], user: User?, password: [UInt8]?) {
         let standard = standard

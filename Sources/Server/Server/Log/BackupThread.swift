@@ -67,7 +67,7 @@ final class BackupThread {
         return records.backup.withLock { $0.isHeld ? nil : exchange(&$0.shippedKeyspaces, with: []) }
     }
 
-    private var records: RecordDirectory { node.cluster.records }
+    private var records: ClusterRecordRegistry { node.cluster.records }
     private var peers: [ClusterReport.Peer] { node.cluster.withLock { $0.peers } }
 
     /// A new schedule comes with a request, and both together must cause one backup, to the new store. So this waits

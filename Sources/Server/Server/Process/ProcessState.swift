@@ -202,7 +202,7 @@ final class LoopCounters: Sendable {
     let oldestWait = Guarded<OldestWait?>(nil)
     let stuckReader = Guarded<StuckReader?>(nil)
     let turns = Atomic<UInt64>(0)
-    /// The loop runs no command that it admitted under an earlier `KeyspaceDirectory.generation`.
+    /// The loop runs no command that it admitted under an earlier `KeyspaceRegistry.generation`.
     let keyspaceGeneration = Atomic<UInt64>(0)
     /// The `SourceStatus.generation` that the loop has carried out.
     let migrationGeneration = Atomic<UInt64>(0)

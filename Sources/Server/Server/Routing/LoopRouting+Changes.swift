@@ -15,13 +15,13 @@ extension LoopRouting {
     // MARK: Strong keyspaces
 
     /// Nil unless the loop has yet to adopt a change.
-    var changedKeyspaces: KeyspaceDirectory.Contents? {
+    var changedKeyspaces: KeyspaceRegistry.Contents? {
         let isAdopted = node.cluster.keyspaces.generation == counters.keyspaceGeneration.load(ordering: .relaxed)
         return isAdopted ? nil : node.cluster.keyspaces.contents
     }
 
     /// A client that is blocked on CRDT keys under a new prefix would wait forever, or move an element there.
-    func clients(displacedBy contents: KeyspaceDirectory.Contents) -> [Displaced] {
+    func clients(displacedBy contents: KeyspaceRegistry.Contents) -> [Displaced] {
         let trials = contents.adopting.filter { $0.definition.adoption?.isForced == false }
         var displaced: [Displaced] = []
         for (waiter, connection) in connections.blocked {
@@ -49,7 +49,7 @@ extension LoopRouting {
     }
 
     /// Call once the displaced clients have left. Returns whether a conversion has just taken effect.
-    func adopt(_ contents: KeyspaceDirectory.Contents, blocked: BlockedClients) -> Bool {
+    func adopt(_ contents: KeyspaceRegistry.Contents, blocked: BlockedClients) -> Bool {
         let hasConverted = keyspaces.followedEpoch != contents.map.epoch
         if hasConverted, !blocked.isSettled(among: connections) { return false }
         keyspaces.followedEpoch = contents.map.epoch

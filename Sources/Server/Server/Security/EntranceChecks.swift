@@ -38,12 +38,12 @@ extension Launch {
         }
         try settings.requireChoiceOfEncryption()
         try settings.checkTier()
-        let trial = UserDirectory(.shared)
+        let trial = UserRegistry(.shared)
         trial.adopt(settings)
         try loadUsers(into: trial)
     }
 
-    func loadUsers(into users: UserDirectory) throws(SettingsError) {
+    func loadUsers(into users: UserRegistry) throws(SettingsError) {
         let path = settings.text(.aclfile)
         guard users.areLocal else { return }
         do {

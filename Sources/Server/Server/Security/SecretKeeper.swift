@@ -36,7 +36,7 @@ struct SecretKeeper: Sendable {
     private var nextObstacleCheckMilliseconds: Int64 = 0
 
     private var listPath: String { keyPath + ".known" }
-    private var records: RecordDirectory { node.cluster.records }
+    private var records: ClusterRecordRegistry { node.cluster.records }
 
     /// Call after recovery, and before the first client or peer.
     init(_ control: SecretControl, rotator: SecretRotator) throws {

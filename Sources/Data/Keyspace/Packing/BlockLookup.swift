@@ -4,7 +4,7 @@
 /// position, take logarithmic time. Adding or removing a block in the middle is linear in the number of blocks.
 import A2CIntrinsics
 
-struct BlockDirectory {
+struct BlockLookup {
     private struct Item {
         var block: SequenceBlock
         /// The block's, so that `sumUp` need not load the blocks.
@@ -149,7 +149,7 @@ struct BlockDirectory {
         if isEmpty {
             items.deallocate()
             bookmark?.deallocate()
-            self = BlockDirectory()
+            self = BlockLookup()
         } else if (high - low) * 8 < items.count {
             reallocate()
         }
@@ -162,7 +162,7 @@ struct BlockDirectory {
             first + slots.lowerBound + distance, first + slots.lowerBound, slots.count * MemoryLayout<Item>.stride)
     }
 
-    /// Centres the blocks in an array with room for another at each end; an empty directory gets room for one.
+    /// Centres the blocks in an array with room for another at each end; an empty lookup gets room for one.
     private mutating func reallocate() {
         let former = items
         let used = high - low

@@ -44,7 +44,7 @@ public struct BackupReport: Sendable {
     }
 }
 
-public final class RecordDirectory: Sendable {
+public final class ClusterRecordRegistry: Sendable {
     private let records = Guarded(ClusterRecords())
     private let outcomesByField = Guarded<[String: RecordOutcome]>([:])
     /// Why this node could not carry out a rotation.

@@ -41,7 +41,7 @@ open class StoredCursor: @unchecked Sendable {
     }
 }
 
-public final class IndexDirectory: Sendable {
+public final class IndexRegistry: Sendable {
     /// The first byte of a field's name in the stored hash. Release 0.11 also wrote 0x73.
     public enum FieldKind: UInt8 {
         case alias = 0x61

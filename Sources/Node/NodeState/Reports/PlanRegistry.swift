@@ -3,7 +3,7 @@ import A2Base
 import A2Membership
 import Synchronization
 
-public final class PlanDirectory: Sendable {
+public final class PlanRegistry: Sendable {
     private let plan = Guarded<Placement?>(nil)
     private let changes = Atomic<UInt64>(0)
 

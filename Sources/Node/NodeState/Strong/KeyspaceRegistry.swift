@@ -5,7 +5,7 @@ import A2Consensus
 import A2Options
 import Synchronization
 
-public struct KeyspaceDirectory: ~Copyable, Sendable {
+public struct KeyspaceRegistry: ~Copyable, Sendable {
     /// What this process knows of a conversion beyond the catalog. Without that, as after a restart, the keys of an open
     /// keyspace go to its owner, who knows on which side they are.
     public enum Stance: Sendable {

@@ -3,7 +3,7 @@ import A2Base
 import A2Options
 import Synchronization
 
-public final class UserDirectory: Sendable {
+public final class UserRegistry: Sendable {
     private struct State {
         var facts: [[UInt8]: Set<UserFact>] = [:]
         var users: [[UInt8]: User]

@@ -49,7 +49,7 @@ public struct HoldingView: Equatable, Sendable {
     }
 }
 
-public final class HoldingDirectory: Sendable {
+public final class HoldingRegistry: Sendable {
     private struct OnDisk {
         var logged = Holding.everything
         var snapshotsRunning = 0

@@ -4,7 +4,7 @@
 ///     words = the offset of every 16th child; then for an object a hash table of its members' indexes, plus one
 import A2Base
 
-struct ChildDirectory {
+struct ChildLookup {
     let words: [UInt32]
 
     private static var stride: Int { 16 }
