@@ -331,7 +331,7 @@ extension MessageMaker {
     }
 
     fileprivate mutating func runStatement() -> RunStatement {
-        var record = RunRecord(incarnation: wide())
+        var record = RunHistory(incarnation: wide())
         record.runs = runs()
         record.fenceTick = number()
         record.linkedRun = number()

@@ -285,7 +285,7 @@ public final class SimNode {
     private func drainLog() {
         guard let log = node.backlog.log else { return }
         while let entry = node.backlog.entryForLog(at: readPosition) {
-            if let kind = LogRecordKind(entry.kind)?.rawValue {
+            if let kind = LogEntryKind(entry.kind)?.rawValue {
                 var bytes = ByteBuffer()
                 node.backlog.copy(readPosition, entry.length, into: &bytes)
                 if let beside = log.takeBeside(readPosition) { bytes.append(beside.view) }
@@ -302,7 +302,7 @@ public final class SimNode {
     }
 
     private func noteOwn(_ kind: Int, _ content: ByteView) {
-        switch LogRecord(kind: kind, content) {
+        switch LogEntryContent(kind: kind, content) {
         case .frames(var rest):
             var number = 0
             while !rest.isEmpty {

@@ -17,7 +17,7 @@ public struct Shareholder: Sendable {
     public let node: UInt8
     public let presence: Presence
     /// Merged over the rows of its current directory, or over all rows for a departed node.
-    public private(set) var record = ShareRecord()
+    public private(set) var record = MemberShares()
     /// The node had another data directory before, and has not recorded that loss yet.
     public let hasUnnotedLoss: Bool
     /// The node left by A2.LEAVE, and its share never had unrecorded spending.
@@ -60,7 +60,7 @@ extension MemberTable {
 
     /// Raises fields of the quota state of the selected rows. Returns whether any changed.
     @discardableResult
-    public mutating func raiseShares(where isMeant: (MemberEntry) -> Bool, _ raise: (inout ShareRecord) -> Void)
+    public mutating func raiseShares(where isMeant: (MemberEntry) -> Bool, _ raise: (inout MemberShares) -> Void)
         -> Bool
     {
         self.raise(where: isMeant) { raise(&$0.shares) }

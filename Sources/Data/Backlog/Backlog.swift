@@ -28,7 +28,7 @@ public final class Backlog: @unchecked Sendable {
         case ownLarge = 2
         /// A frame that a peer wrote.
         case foreign = 3
-        /// A state, key states or an event; see `LogRecord`. Large bodies are stored outside the ring.
+        /// A state, key states or an event; see `LogEntryContent`. Large bodies are stored outside the ring.
         case state = 4
         case keyStates = 5
         case event = 6

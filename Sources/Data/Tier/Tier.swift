@@ -27,7 +27,7 @@ public final class Tier: Sendable {
 
     struct State {
         var space: TierSpace
-        var pinned: PinnedRecords
+        var pinned: PinnedTierRecords
         var counts = TierStatistics()
     }
 
@@ -55,7 +55,7 @@ public final class Tier: Sendable {
         state = Guarded(
             State(
                 space: TierSpace(bytesMax: max(bytesMax, Self.bytesMin)),
-                pinned: PinnedRecords(batchCountMax: TierReader.batchCountMax)))
+                pinned: PinnedTierRecords(batchCountMax: TierReader.batchCountMax)))
     }
 
     /// The threads run for the life of the process. `onRoom` is called whenever the store has caught up.
@@ -119,7 +119,7 @@ public final class Tier: Sendable {
     }
 
     private func append(_ payload: ByteView) -> ColdID? {
-        let checksum = StoredRecord.checksum(of: payload)
+        let checksum = StoredTierRecord.checksum(of: payload)
         return change {
             let id = $0.space.append(payload, checksum: checksum)
             if id != nil { $0.counts.appendedRecords &+= 1 }
@@ -197,17 +197,17 @@ extension Tier.State {
     enum Source: Sendable {
         case memory([UInt64])
         /// The caller follows with `finish`.
-        case disk(RecordRead)
+        case disk(TierRecordRead)
         case released
     }
 
     mutating func locate(_ id: ColdID) -> Source {
         guard let place = space.table[id] else { return .released }
         if let payload = pinned[id] ?? space.unwrittenPayload(at: place) { return .memory(payload) }
-        return .disk(RecordRead(id: id, place: place, generation: space.beginReading(at: place.offset)))
+        return .disk(TierRecordRead(id: id, place: place, generation: space.beginReading(at: place.offset)))
     }
 
-    mutating func finish(_ read: RecordRead, microseconds: UInt64) {
+    mutating func finish(_ read: TierRecordRead, microseconds: UInt64) {
         space.endReading(at: read.place.offset)
         counts.reads &+= 1
         counts.readMicroseconds &+= microseconds

@@ -25,25 +25,25 @@ struct PageBuffer: ~Copyable {
 }
 
 /// A record that is about to be read.
-struct RecordRead: Sendable {
+struct TierRecordRead: Sendable {
     let id: ColdID
-    let place: RecordPlace
+    let place: TierRecordPlace
     let generation: UInt32
 
     var pages: Range<Int> { (place.offset & -TierSpace.pageBytes)..<TierSpace.roundedUp(place.offset + place.bytes) }
 }
 
 /// Records that follow each other closely, and take one read.
-struct RecordRun {
-    private(set) var records: [RecordRead]
+struct TierRecordRun {
+    private(set) var records: [TierRecordRead]
     private(set) var pages: Range<Int>
 
     /// The order of the records stays.
-    static func joining(_ reads: [RecordRead]) -> [RecordRun] {
-        var runs: [RecordRun] = []
+    static func joining(_ reads: [TierRecordRead]) -> [TierRecordRun] {
+        var runs: [TierRecordRun] = []
         for read in reads {
             guard let last = runs.last?.records.last, read.place.isClose(after: last.place) else {
-                runs.append(RecordRun(records: [read], pages: read.pages))
+                runs.append(TierRecordRun(records: [read], pages: read.pages))
                 continue
             }
             runs[runs.count - 1].records.append(read)
@@ -54,7 +54,7 @@ struct RecordRun {
 }
 
 /// A record in a buffer.
-struct StoredRecord {
+struct StoredTierRecord {
     let id: ColdID
     let checksum: UInt32
     let payload: ByteView
@@ -68,7 +68,7 @@ struct StoredRecord {
     init?(_ bytes: ByteView, generation: UInt32) {
         id = ColdID(rawValue: UInt32(bytes.word64(at: 0) >> 32))
         checksum = UInt32(bytes.word64(at: 8) >> 32)
-        payload = bytes.dropFirst(RecordPlace.headerBytes)
+        payload = bytes.dropFirst(TierRecordPlace.headerBytes)
         guard Self.payloadBytes(in: bytes) == payload.count,
             UInt32(truncatingIfNeeded: bytes.word64(at: 8)) == generation, Self.checksum(of: payload) == checksum
         else { return nil }
@@ -133,7 +133,7 @@ struct TierFile: Sendable {
         }
     }
 
-    func readPayload(_ record: RecordRead) throws(TierFailure) -> [UInt64] {
+    func readPayload(_ record: TierRecordRead) throws(TierFailure) -> [UInt64] {
         let buffer = PageBuffer(bytes: record.pages.count)
         let words = try payload(of: record, in: try read(record.pages, into: buffer))
         _ = consume buffer
@@ -141,7 +141,7 @@ struct TierFile: Sendable {
     }
 
     /// The buffer must have room for the pages of all runs.
-    func readPayloads(_ runs: [RecordRun], in batch: TransferBatch?, through buffer: borrowing PageBuffer)
+    func readPayloads(_ runs: [TierRecordRun], in batch: TransferBatch?, through buffer: borrowing PageBuffer)
         throws(TierFailure) -> [[UInt64]]
     {
         var starts = [buffer.start]
@@ -164,9 +164,9 @@ struct TierFile: Sendable {
         return payloads
     }
 
-    private func payload(of wanted: RecordRead, in pages: ByteView) throws(TierFailure) -> [UInt64] {
+    private func payload(of wanted: TierRecordRead, in pages: ByteView) throws(TierFailure) -> [UInt64] {
         let bytes = pages.slice(wanted.place.offset - wanted.pages.lowerBound, wanted.place.bytes)
-        guard let record = StoredRecord(bytes, generation: wanted.generation), record.id == wanted.id else {
+        guard let record = StoredTierRecord(bytes, generation: wanted.generation), record.id == wanted.id else {
             throw damage(at: wanted.place.offset)
         }
         return Array(record.payload.raw.assumingMemoryBound(to: UInt64.self))

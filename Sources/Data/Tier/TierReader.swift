@@ -25,7 +25,7 @@ final class TierReader {
 
     /// No partition is locked, so a record may move or be released while it is read.
     private func fetch(_ ids: [ColdID]) {
-        var reads: [RecordRead] = []
+        var reads: [TierRecordRead] = []
         finish { state, groups in
             for id in ids {
                 switch state.locate(id) {
@@ -57,8 +57,8 @@ final class TierReader {
         for group in groups { group.leave() }
     }
 
-    private func readPayloads(_ reads: [RecordRead]) throws(TierFailure) -> [[UInt64]] {
-        let runs = RecordRun.joining(reads)
+    private func readPayloads(_ reads: [TierRecordRead]) throws(TierFailure) -> [[UInt64]] {
+        let runs = TierRecordRun.joining(reads)
         let bytes = runs.reduce(0) { $0 + $1.pages.count }
         if bytes <= Self.bufferBytes { return try tier.file.readPayloads(runs, in: batch, through: buffer) }
         return try tier.file.readPayloads(runs, in: batch, through: PageBuffer(bytes: bytes))

@@ -31,7 +31,7 @@ struct TierSpace {
     private var openSegment: Int?
     private var openPiece: Piece?
     private(set) var unwritten: [Piece] = []
-    private(set) var table = RecordTable()
+    private(set) var table = TierRecordTable()
     private(set) var liveBytes = 0
     /// The file system has no room for another segment.
     var isGrowthRefused = false
@@ -99,7 +99,7 @@ struct TierSpace {
     private mutating func place(_ id: ColdID, _ payload: ByteView, checksum: UInt32) -> Bool {
         precondition(
             payload.count % 8 == 0 && 8...payloadBytesMax ~= payload.count, "a record of \(payload.count) bytes")
-        let bytes = RecordPlace.headerBytes + payload.count
+        let bytes = TierRecordPlace.headerBytes + payload.count
         if let count = openPiece?.words.count, count * 8 + bytes > Self.pieceBytes { closePiece() }
         if let index = openSegment, segments[index].usedBytes + bytes > segmentBytes {
             closePiece()
@@ -114,7 +114,7 @@ struct TierSpace {
         piece.words.append(contentsOf: payload.raw.assumingMemoryBound(to: UInt64.self))
         openPiece = piece
         segments[index].usedBytes += bytes
-        table.move(id, to: RecordPlace(offset: offset, payloadBytes: payload.count))
+        table.move(id, to: TierRecordPlace(offset: offset, payloadBytes: payload.count))
         countLive(bytes, at: offset)
         return true
     }
@@ -140,10 +140,10 @@ struct TierSpace {
     // MARK: Reading
 
     /// The payload of a record that is not on disk yet.
-    func unwrittenPayload(at place: RecordPlace) -> [UInt64]? {
+    func unwrittenPayload(at place: TierRecordPlace) -> [UInt64]? {
         func has(_ piece: Piece) -> Bool { piece.offset <= place.offset && place.offset < piece.end }
         guard let piece = openPiece.flatMap({ has($0) ? $0 : nil }) ?? unwritten.first(where: has) else { return nil }
-        let start = (place.offset + RecordPlace.headerBytes - piece.offset) / 8
+        let start = (place.offset + TierRecordPlace.headerBytes - piece.offset) / 8
         return Array(piece.words[start..<start + place.payloadBytes / 8])
     }
 

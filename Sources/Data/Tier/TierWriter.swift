@@ -111,14 +111,14 @@ final class TierWriter {
     private func relocateRecords(in bytes: ByteView, at start: Int, _ generation: UInt32) throws(TierFailure) -> Int? {
         var done = 0
         while done < bytes.count {
-            let payloadBytes = StoredRecord.payloadBytes(in: bytes.dropFirst(done))
+            let payloadBytes = StoredTierRecord.payloadBytes(in: bytes.dropFirst(done))
             if payloadBytes == 0 {
                 done = TierSpace.roundedUp(start + done + 1) - start
                 continue
             }
-            let length = RecordPlace.headerBytes + payloadBytes
+            let length = TierRecordPlace.headerBytes + payloadBytes
             guard length <= bytes.count - done else { break }
-            guard let record = StoredRecord(bytes.slice(done, length), generation: generation) else {
+            guard let record = StoredTierRecord(bytes.slice(done, length), generation: generation) else {
                 throw tier.file.damage(at: start + done)
             }
             let offset = start + done

@@ -52,7 +52,7 @@ public enum BackupMain {
             }
             let session = try ClusterSession(tool)
             if store == nil { return try showSchedule(session, tool) }
-            return try RecordChange(ConfigVerb.records(setting: [.backupTo: ""]), session, tool).report(
+            return try ClusterRecordChange(ConfigVerb.records(setting: [.backupTo: ""]), session, tool).report(
                 "Backups are off", tool)
         }
         _ = try tool.backupLocation()
@@ -83,11 +83,11 @@ public enum BackupMain {
     }
 
     private static func requestBackup(with settings: ClusterRecords, _ session: ClusterSession, _ tool: Tool) throws
-        -> RecordChange
+        -> ClusterRecordChange
     {
         var records = settings
         records.fields[ClusterRecords.backupRequestField] = Entropy.bytes(8).hexadecimal
-        let change = try RecordChange(records, session, tool, patienceMilliseconds: .max)
+        let change = try ClusterRecordChange(records, session, tool, patienceMilliseconds: .max)
         if change.hasSucceeded { try awaitCommonTime(session, tool) }
         return change
     }

@@ -38,7 +38,7 @@ private final class Writing {
             continuing: log, in: directory, owner: StorageTests.owner, segmentBytes: segmentBytes)
     }
 
-    func enter(_ kind: LogRecordKind, _ content: [UInt8], forPeer bytes: [UInt8] = []) {
+    func enter(_ kind: LogEntryKind, _ content: [UInt8], forPeer bytes: [UInt8] = []) {
         LogEntry.appendHead(kind: kind.rawValue, length: content.count, into: &batch)
         batch.append(content)
         count += 1

@@ -40,7 +40,7 @@ private struct LogFixture {
         for index in 0..<frames {
             let frame = LogFixture.frame(index, &last)
             var entry = ByteBuffer()
-            LogEntry.appendHead(kind: LogRecordKind.frames.rawValue, length: frame.count, into: &entry)
+            LogEntry.appendHead(kind: LogEntryKind.frames.rawValue, length: frame.count, into: &entry)
             entry.append(frame)
             try writer.append(entry.view, entryCount: 1, unixMilliseconds: start + Int64(index))
         }

@@ -28,11 +28,11 @@ struct RunState {
     /// Nil if the driver has begun no run. The node then behaves as one of release 0.11 does.
     var id: UInt64? { kept.runs.last?.id }
 
-    fileprivate func record(of peer: PeerIdentity) -> RunRecord? { kept.records.first { $0.isOf(peer.incarnation) } }
+    fileprivate func record(of peer: PeerIdentity) -> RunHistory? { kept.records.first { $0.isOf(peer.incarnation) } }
 
-    fileprivate mutating func changeRecord(of peer: PeerIdentity, _ change: (inout RunRecord) -> Void) {
+    fileprivate mutating func changeRecord(of peer: PeerIdentity, _ change: (inout RunHistory) -> Void) {
         let known = kept.records.firstIndex { $0.isOf(peer.incarnation) }
-        if known == nil { kept.records.append(RunRecord(incarnation: peer.incarnation)) }
+        if known == nil { kept.records.append(RunHistory(incarnation: peer.incarnation)) }
         change(&kept.records[known ?? kept.records.count - 1])
     }
 }
@@ -164,7 +164,7 @@ extension PeerNetwork {
 
     // MARK: This process
 
-    private func compareOwnRuns(with record: RunRecord?, of peer: PeerIdentity) {
+    private func compareOwnRuns(with record: RunHistory?, of peer: PeerIdentity) {
         guard !runs.standing.isExcluded else { return }
         runs.recordedFenceTick = max(runs.recordedFenceTick, record?.fenceTick ?? 0)
         guard let divergence = record?.divergenceTick(from: runs.kept.runs) else {

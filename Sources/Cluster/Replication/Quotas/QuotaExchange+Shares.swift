@@ -107,7 +107,7 @@ extension QuotaExchange {
     private var ownHolder: Shareholder? { holders.first { $0.node == nodeID } }
     private var otherHolders: [Shareholder] { holders.filter { $0.node != nodeID && $0.presence != .retired } }
 
-    private func raiseOwnRecord(_ raise: (inout ShareRecord) -> Void) {
+    private func raiseOwnRecord(_ raise: (inout MemberShares) -> Void) {
         let own = network.identity
         if network.members.raiseShares(where: { $0.replica == own.replica && $0.incarnation == own.incarnation }, raise)
         {

@@ -121,7 +121,7 @@ public struct TierStatistics: Equatable, Sendable {
         public static func inMemory(fingerprintKey: (UInt64, UInt64), spillsAll: Bool, bytesMax: Int = .max)
             -> ColdStore
         {
-            let memory = MemoryRecords()
+            let memory = MemoryTierRecords()
             var operations = Operations()
             operations.append = { memory.append($0) }
             operations.read = { memory.read($0) }
@@ -137,7 +137,7 @@ public struct TierStatistics: Equatable, Sendable {
         }
     }
 
-    private final class MemoryRecords: Sendable {
+    private final class MemoryTierRecords: Sendable {
         private struct State {
             var records: [ColdID: [UInt64]] = [:]
             var pins: [ColdID: Int] = [:]

@@ -15,7 +15,7 @@ struct FolderSalvage {
     private(set) var fragments: [LogFragment] = []
 
     /// The records of the readable batches, with their positions in the log.
-    private typealias Batch = (span: Range<UInt64>, records: [(position: UInt64, record: StrongRecord)])
+    private typealias Batch = (span: Range<UInt64>, records: [(position: UInt64, record: StrongFileItem)])
 
     private let paths: StrongPaths
     private let disk: any Disk
@@ -109,7 +109,7 @@ struct FolderSalvage {
         var found: Batch = (batch.position..<batch.end, [])
         var position = batch.position
         for entry in batch.entries {
-            guard let record = StrongRecord(kind: entry.kind, content: entry.content) else { return }
+            guard let record = StrongFileItem(kind: entry.kind, content: entry.content) else { return }
             found.records.append((position, record))
             position += UInt64(LogEntry.headBytes(length: entry.length) + entry.length)
         }

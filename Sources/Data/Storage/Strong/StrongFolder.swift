@@ -132,7 +132,7 @@ public struct StrongFolder {
         for record in batch.entries {
             defer { position += UInt64(LogEntry.headBytes(length: record.length) + record.length) }
             guard position >= checkpoint.logStart else { continue }
-            switch StrongRecord(kind: record.kind, content: record.content) {
+            switch StrongFileItem(kind: record.kind, content: record.content) {
             case .promise(let ballot): promised = max(promised, ballot)
             case .commit(let index):
                 // Not the checkpoint's commit, which is later: entries below it may still be replaced during the replay.

@@ -50,12 +50,12 @@ struct StrongPaths {
     func segment(_ number: UInt64) -> String { FileNames.join(log, FileNames.segment(number)) }
 }
 
-enum StrongRecordKind: Int {
+enum StrongFileItemKind: Int {
     case promise = 1
     case entry, commit, predecessor, summary
 }
 
-enum StrongRecord {
+enum StrongFileItem {
     case promise(Ballot)
     case entry(LogItem, index: Int)
     case commit(Int)
@@ -65,7 +65,7 @@ enum StrongRecord {
     /// Nil if it is malformed.
     init?(kind: Int, content: ByteView) {
         var reader = ByteReader(content)
-        switch StrongRecordKind(rawValue: kind) {
+        switch StrongFileItemKind(rawValue: kind) {
         case .promise: self = .promise(reader.ballot())
         case .entry:
             let index = reader.boundedNumber()

@@ -145,7 +145,7 @@ final class StrongWriter {
         }
     }
 
-    private func addRecord(_ kind: StrongRecordKind) {
+    private func addRecord(_ kind: StrongFileItemKind) {
         LogEntry.appendHead(kind: kind.rawValue, length: record.count, into: &batch)
         batch.append(record.view)
         batchRecordCount += 1
@@ -158,7 +158,7 @@ final class StrongWriter {
         try openLog()
         encodeSummary()
         var summary = ByteBuffer(capacity: 128)
-        LogEntry.appendHead(kind: StrongRecordKind.summary.rawValue, length: record.count, into: &summary)
+        LogEntry.appendHead(kind: StrongFileItemKind.summary.rawValue, length: record.count, into: &summary)
         summary.append(record.view)
         let view = batch.view
         let position = writer?.endPosition ?? 0

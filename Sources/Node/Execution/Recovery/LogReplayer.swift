@@ -186,11 +186,11 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
 
     /// Replays the next entry of the log.
     public mutating func replay(kind: Int, _ content: ByteView) throws(ReplayFailure) {
-        guard kind != LogRecordKind.frames.rawValue else { return try replayFrames(content) }
-        try replay(LogRecord(checking: kind, content))
+        guard kind != LogEntryKind.frames.rawValue else { return try replayFrames(content) }
+        try replay(LogEntryContent(checking: kind, content))
     }
 
-    public mutating func replay(_ record: LogRecord) throws(ReplayFailure) {
+    public mutating func replay(_ record: LogEntryContent) throws(ReplayFailure) {
         switch record {
         case .frames(let frames): try replayFrames(frames)
         case .state(let partition, let flags, let state):

@@ -9,7 +9,7 @@ public struct LoggedFrames {
 
     /// States and events have no frames.
     @inline(__always)
-    public init(_ record: LogRecord) {
+    public init(_ record: LogEntryContent) {
         if case .frames(let frames) = record { rest = frames }
     }
 
@@ -34,11 +34,11 @@ public struct LoggedFrames {
     }
 }
 
-extension LogRecord {
+extension LogEntryContent {
     @inline(__always)
     public init(checking kind: Int, _ content: ByteView) throws(ReplayFailure) {
-        guard LogRecordKind(rawValue: kind) != nil else { throw .unknownKind(kind) }
-        guard let record = LogRecord(kind: kind, content) else { throw .malformed("an entry of kind \(kind)") }
+        guard LogEntryKind(rawValue: kind) != nil else { throw .unknownKind(kind) }
+        guard let record = LogEntryContent(kind: kind, content) else { throw .malformed("an entry of kind \(kind)") }
         self = record
     }
 }

@@ -95,7 +95,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
 
     /// Replays the next entry of the log. `leftOut` receives the excluded frames.
     public mutating func replay(
-        _ record: LogRecord, loggedAt unixMilliseconds: Int64, leftOut: (FrameHeader, ByteView) -> Void
+        _ record: LogEntryContent, loggedAt unixMilliseconds: Int64, leftOut: (FrameHeader, ByteView) -> Void
     ) throws(ReplayFailure) {
         if !hasPassedTime, unixMilliseconds >= end.unixMilliseconds {
             hasPassedTime = true
@@ -131,7 +131,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
 
     // MARK: frames
 
-    private mutating func replayFrames(_ record: LogRecord, _ leftOut: (FrameHeader, ByteView) -> Void)
+    private mutating func replayFrames(_ record: LogEntryContent, _ leftOut: (FrameHeader, ByteView) -> Void)
         throws(ReplayFailure)
     {
         var frames = LoggedFrames(record)
@@ -148,7 +148,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
     }
 
     /// Whether a frame that was logged after the target belongs before it.
-    private func isLate(_ header: FrameHeader, in record: LogRecord) throws(ReplayFailure) -> Bool {
+    private func isLate(_ header: FrameHeader, in record: LogEntryContent) throws(ReplayFailure) -> Bool {
         guard courses[header.partition].phase == .after, header.stamp < courses[header.partition].end,
             end.lateWrites != .own || replayer.hasWritten(as: header.origin),
             header.prev == partitions[header.partition].pointee.causal.latestStamp(of: header.origin)
@@ -164,7 +164,9 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
     // MARK: states
 
     /// Handles a state logged after the target, which may contain earlier writes, later ones, or both.
-    private mutating func replayLate(_ state: ByteView, of partition: Int, _ record: LogRecord) throws(ReplayFailure) {
+    private mutating func replayLate(_ state: ByteView, of partition: Int, _ record: LogEntryContent)
+        throws(ReplayFailure)
+    {
         let course = courses[partition]
         let lastFrame = end.frames.values.max()
         // Everything that a local write removed precedes it in the log.

@@ -3,7 +3,7 @@ import A2Base
 import A2Consensus
 import A2Options
 
-public struct RecordOutcome: Equatable, Sendable {
+public struct ClusterRecordOutcome: Equatable, Sendable {
     /// Of the value that the node has acted on.
     public let digest: String
     public let failure: String?
@@ -46,13 +46,13 @@ public struct BackupReport: Sendable {
 
 public final class ClusterRecordRegistry: Sendable {
     private let records = Guarded(ClusterRecords())
-    private let outcomesByField = Guarded<[String: RecordOutcome]>([:])
+    private let outcomesByField = Guarded<[String: ClusterRecordOutcome]>([:])
     /// Why this node could not carry out a rotation.
     public let rotationObstacles = Guarded<[Rotation.Secret: String]>([:])
     public let backup = Guarded(BackupReport())
 
     public var current: ClusterRecords { records.withLock { $0 } }
-    public var outcomes: [String: RecordOutcome] { outcomesByField.withLock { $0 } }
+    public var outcomes: [String: ClusterRecordOutcome] { outcomesByField.withLock { $0 } }
 
     /// Returns whether anything has changed.
     public func adopt(_ new: ClusterRecords) -> Bool { records.withLock { exchange(&$0, with: new) != new } }
@@ -60,7 +60,7 @@ public final class ClusterRecordRegistry: Sendable {
     /// Returns whether the outcome is new.
     @discardableResult
     public func noteOutcome(ofField field: String, value: String?, failure: String?) -> Bool {
-        let outcome = RecordOutcome(digest: ClusterRecords.digest(of: value ?? ""), failure: failure)
+        let outcome = ClusterRecordOutcome(digest: ClusterRecords.digest(of: value ?? ""), failure: failure)
         return outcomesByField.withLock { $0.updateValue(outcome, forKey: field) != outcome }
     }
 }

@@ -62,7 +62,7 @@ public struct ClusterRecords: Equatable, Sendable {
         }
     }
 
-    /// Identifies a value in `RecordOutcome`.
+    /// Identifies a value in `ClusterRecordOutcome`.
     public static func digest(of value: String) -> String { value.withBytes { SHA256.digest($0).hexadecimal } }
 
     /// Why a client may not store this field; nil if it may. An empty value deletes.

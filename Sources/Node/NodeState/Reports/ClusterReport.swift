@@ -11,7 +11,7 @@ public struct ClusterReport: Sendable {
         public var name = ""
         public var region = ""
         public var placement = PlacementOptions()
-        public var formats = FormatRecord()
+        public var formats = MemberFormats()
         public var address = ""
         /// The peer's client address; empty if it has announced none.
         public var clientAddress = ""

@@ -71,7 +71,7 @@ public struct FormatLevel: Comparable, Sendable, CustomStringConvertible {
 
 /// The levels that a node states in its row of the member table. A row of release 0.9 states none, and gets the
 /// defaults, because its node can only return with a later release.
-public struct FormatRecord: Equatable, Sendable {
+public struct MemberFormats: Equatable, Sendable {
     /// The level that the node writes. It only rises, and the highest in the table is the cluster's.
     public var written = FormatLevel.base
     /// The highest level that its binary reads. It falls when an older binary returns.
@@ -81,7 +81,7 @@ public struct FormatRecord: Equatable, Sendable {
 
     public init() {}
 
-    mutating func formJoin(_ other: FormatRecord) {
+    mutating func formJoin(_ other: MemberFormats) {
         written = max(written, other.written)
         if version == other.version { readable = min(readable, other.readable) }
         if version < other.version {

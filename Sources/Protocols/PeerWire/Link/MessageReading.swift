@@ -367,7 +367,7 @@ extension ByteReader {
             entry.retired.switchCount = varint()
             guard entry.hasAdditions else { return nil }
         }
-        entry.shares = ShareRecord(&self)
+        entry.shares = MemberShares(&self)
         if flags & 32 != 0 {
             guard let written = FormatLevel(rawValue: byte()), let readable = FormatLevel(rawValue: byte()) else {
                 return nil
@@ -375,7 +375,7 @@ extension ByteReader {
             entry.formats.written = written
             entry.formats.readable = readable
             entry.formats.version = varint()
-            guard entry.formats != FormatRecord() else { return nil }
+            guard entry.formats != MemberFormats() else { return nil }
         }
         guard flags & 8 != 0 else { return entry }
         entry.placementVersion = varint()

@@ -321,7 +321,7 @@ extension ByteBuffer {
         append(littleEndian: entry.cut.rawValue)
         let hasPlacement = entry.placementVersion > 0 || entry.placement != PlacementOptions()
         let flags = UInt8(entry.isForced ? 1 : 0) | UInt8(entry.isClosed ? 2 : 0) | UInt8(entry.isFree ? 4 : 0)
-        let hasFormats = entry.formats != FormatRecord()
+        let hasFormats = entry.formats != MemberFormats()
         let hasNode = entry.node != entry.replica.impliedNode
         let parts = UInt8(hasPlacement ? 8 : 0) | UInt8(hasFormats ? 32 : 0) | UInt8(hasNode ? 64 : 0)
         append(flags | parts | UInt8(entry.placement.isLeaving ? 16 : 0) | UInt8(entry.hasAdditions ? 128 : 0))

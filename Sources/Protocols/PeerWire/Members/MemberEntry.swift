@@ -76,8 +76,8 @@ public struct MemberEntry: Equatable, Sendable {
     public var isFree: Bool
     /// The client port on the same host; 0 if not advertised.
     public var clientPort: UInt16
-    public var shares = ShareRecord()
-    public var formats = FormatRecord()
+    public var shares = MemberShares()
+    public var formats = MemberFormats()
     public var placement = PlacementOptions()
     /// Grows with every statement of `placement` by the node.
     public var placementVersion: UInt64 = 0

@@ -20,7 +20,7 @@ public struct DirectoryRun: Equatable, Sendable {
 }
 
 /// A member's record of the runs on another node's data directory.
-public struct RunRecord: Equatable, Sendable {
+public struct RunHistory: Equatable, Sendable {
     public var incarnation: UInt128
     /// The last run that has sent a fence, after its predecessors. Empty before the first fence.
     public var runs: [DirectoryRun] = []
@@ -50,7 +50,7 @@ public struct RunRecord: Equatable, Sendable {
     }
 
     /// Whether the two members have followed different runs, of which neither continues the other.
-    public func contradicts(_ other: RunRecord) -> Bool {
+    public func contradicts(_ other: RunHistory) -> Bool {
         guard isOf(other.incarnation), let own = runs.last, let theirs = other.runs.last else { return false }
         return own.id != theirs.id && own.baseTick < other.fenceTick
             && theirs.baseTick < fenceTick
@@ -77,9 +77,9 @@ public struct RunStatement: Equatable, Sendable {
     /// The sender's run, after its predecessors. Never empty.
     public var runs: [DirectoryRun]
     /// Only in a handshake. Except for the receiver's, each has only its last run.
-    public var records: [RunRecord]
+    public var records: [RunHistory]
 
-    public init(_ standing: Standing, runs: [DirectoryRun], records: [RunRecord] = []) {
+    public init(_ standing: Standing, runs: [DirectoryRun], records: [RunHistory] = []) {
         self.standing = standing
         self.runs = runs
         self.records = records
@@ -115,7 +115,7 @@ public struct KeptRuns: Equatable, Sendable {
 
     /// This process' run, after its predecessors.
     public var runs: [DirectoryRun] = []
-    public var records: [RunRecord] = []
+    public var records: [RunHistory] = []
     public var copy: Copy?
 
     public init() {}
@@ -169,7 +169,7 @@ extension ByteBuffer {
         }
     }
 
-    fileprivate mutating func append(_ records: [RunRecord]) {
+    fileprivate mutating func append(_ records: [RunHistory]) {
         append(varint: records.count)
         for record in records {
             append(littleEndian: record.incarnation)
@@ -187,9 +187,9 @@ extension ByteReader {
         }
     }
 
-    fileprivate mutating func runRecords() -> [RunRecord]? {
-        list { reader -> RunRecord? in
-            var record = RunRecord(incarnation: reader.littleEndian(UInt128.self))
+    fileprivate mutating func runRecords() -> [RunHistory]? {
+        list { reader -> RunHistory? in
+            var record = RunHistory(incarnation: reader.littleEndian(UInt128.self))
             guard let runs = reader.runs() else { return nil }
             record.runs = runs
             record.fenceTick = reader.littleEndian(UInt64.self)

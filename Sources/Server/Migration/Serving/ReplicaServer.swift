@@ -138,7 +138,7 @@ public final class ReplicaServer {
             output.removeAll()
             try check()
         }
-        for entry in client.visit(SystemRecord.partition, { SystemRecord.libraries.entries(in: $0) }) {
+        for entry in client.visit(SystemDefinition.partition, { SystemDefinition.libraries.entries(in: $0) }) {
             entry.creation.last?.withView { RDBLayout.append(library: $0, to: &output) }
         }
         let isFinal = request.scope != .stream
@@ -188,7 +188,7 @@ public final class ReplicaServer {
     }
 
     private func sendRecords(in fed: FedKey) {
-        for record in SystemRecord.stored(in: fed.key) where record.row.exports.contains(.redis) {
+        for record in SystemDefinition.stored(in: fed.key) where record.row.exports.contains(.redis) {
             let entries = record.entries(in: fed.handle.visible)
             encoder.commands.append("MULTI")
             (record.removals(from: nil, keeping: entries) + entries.map(\.creation)).forEach(

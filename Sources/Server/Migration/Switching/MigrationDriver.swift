@@ -15,7 +15,7 @@ final class MigrationDriver {
     private let order: SourceOrder
     private let dialler: SourceDialler
     private let login: SourceLogin
-    private let record: MigrationRecord
+    private let record: StoredMigration
     private let keyspaces: MigrationKeyspaces
     private let definitions: DefinitionCopier
     private var coordinator = MigrationCoordinator(faults: .injected)
@@ -38,7 +38,7 @@ final class MigrationDriver {
         self.login = login
         node = host.node
         order = dialler.order
-        record = MigrationRecord(host, order)
+        record = StoredMigration(host, order)
         keyspaces = MigrationKeyspaces(host, databases: order.databases, record: record)
         definitions = DefinitionCopier(host, databases: order.databases)
     }

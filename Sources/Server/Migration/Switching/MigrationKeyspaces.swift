@@ -14,13 +14,13 @@ final class MigrationKeyspaces {
 
     private let host: MigrationHost
     private let databases: DatabaseMap
-    private let record: MigrationRecord
+    private let record: StoredMigration
     private var replies = Replies()
 
     private static let restorationMillisecondsMax: Int64 = 120_000
     private static let retryMilliseconds = 500
 
-    init(_ host: MigrationHost, databases: DatabaseMap, record: MigrationRecord) {
+    init(_ host: MigrationHost, databases: DatabaseMap, record: StoredMigration) {
         self.host = host
         self.databases = databases
         self.record = record

@@ -25,7 +25,7 @@ final class ReturnCopier {
     /// Each primary's count of evicted keys, since it was emptied.
     private var evictionCounts: [Int64?] = []
     /// A kind is missing while the source has its own.
-    private var sentRecords: [SystemRecord: [SystemRecord.Entry]] = [:]
+    private var sentRecords: [SystemDefinition: [SystemDefinition.Entry]] = [:]
     private var unflushedBytes = 0
     private var keyCount = 0
     private let acceptsLosses: Bool
@@ -107,10 +107,10 @@ final class ReturnCopier {
 
     /// Brings the source's libraries, search indexes and aliases up to date. The flush has dropped its own indexes.
     private func copyRecords() throws {
-        let records = SystemRecord.carried(by: .wayBack).filter {
+        let records = SystemDefinition.carried(by: .wayBack).filter {
             $0.row.moduleDatabase.map(databases.contains) ?? true
         }
-        let present = client.visit(SystemRecord.partition) { visit in records.map { ($0, $0.entries(in: visit)) } }
+        let present = client.visit(SystemDefinition.partition) { visit in records.map { ($0, $0.entries(in: visit)) } }
         guard present.contains(where: { sentRecords[$0] != $1 }) else { return }
         if let database = records.compactMap(\.row.moduleDatabase).first { encoder.commands.select(database) }
         queue(for: connections[...])

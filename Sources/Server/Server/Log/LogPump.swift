@@ -244,7 +244,7 @@ final class LogPump: @unchecked Sendable {
             // Writes for which space is reserved must not share a batch with one that may find none.
             let mayNotFit = entry.kind == .groupBegins || batch.count + entry.length > reserveBytes
             if mayNotFit, try !flushWhole(now) { return }
-            if let kind = LogRecordKind(entry.kind)?.rawValue {
+            if let kind = LogEntryKind(entry.kind)?.rawValue {
                 if let beside = control.buffer.takeBeside(position) {
                     // Give a large entry its own batch, if the preceding one can be written.
                     _ = try flushWhole(now)

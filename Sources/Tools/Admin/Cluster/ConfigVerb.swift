@@ -12,7 +12,7 @@ enum ConfigVerb {
         case "set" where !words.isEmpty && words.count % 2 == 0:
             let pairs = try stride(from: 0, to: words.count, by: 2).map { (try option(words[$0]), words[$0 + 1]) }
             let records = try records(setting: Dictionary(pairs) { $1 })
-            return try RecordChange(records, ClusterSession(tool), tool).report("Set", tool)
+            return try ClusterRecordChange(records, ClusterSession(tool), tool).report("Set", tool)
         case "unset" where !words.isEmpty: return try unset(words.map(option), tool)
         case "get": return try show(words.map(option), onlyDifferences: false, tool)
         case "diff": return try show(words.map(option), onlyDifferences: true, tool)
@@ -53,7 +53,7 @@ enum ConfigVerb {
             }
             records.fields[ClusterRecords.field(of: option)] = ""
         }
-        return try RecordChange(records, session, tool).report("Unset", tool)
+        return try ClusterRecordChange(records, session, tool).report("Unset", tool)
     }
 
     private static func show(_ named: [Option], onlyDifferences: Bool, _ tool: Tool) throws -> Int32 {

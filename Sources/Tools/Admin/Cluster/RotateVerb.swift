@@ -36,7 +36,7 @@ enum RotateVerb {
         if let path = tool.value("output") {
             try Files.create(path, Array(text.utf8), permissions: secret == .certificates ? 0o644 : 0o600)
         }
-        let change = try RecordChange(ClusterRecords(fields: [secret.field: rotation.text]), session, tool)
+        let change = try ClusterRecordChange(ClusterRecords(fields: [secret.field: rotation.text]), session, tool)
         let end = max(rotation.overlapEndUnixMilliseconds, now)
         let status = change.report(
             "Rotated", tool, details: ["secret": .text(secret.rawValue), "overlap-end-ms": .integer(end)])

@@ -67,7 +67,9 @@ struct RestoreTarget {
             }
             // Last, so that no application logs in to a part of its data.
             let own = try [User.standardName, connection.ask("ACL", "WHOAMI").bytes]
-            let users = try snapshot.state(SystemRecord.partition).readingRecords { SystemRecord.users.entries(in: $0) }
+            let users = try snapshot.state(SystemDefinition.partition).readingRecords {
+                SystemDefinition.users.entries(in: $0)
+            }
             for user in users where !own.contains(user.name) { _ = try connection.ask(user.creation) }
             _ = try target.confirmations()
             // After the users, because a cache may be of use without some keys.

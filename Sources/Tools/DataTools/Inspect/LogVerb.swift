@@ -153,7 +153,7 @@ struct LogPrinter {
             segment: batch.segment, offset: batch.fileOffset, position: batch.position,
             unixMilliseconds: batch.unixMilliseconds)
         for entry in batch.entries where !isFull {
-            guard let record = LogRecord(kind: entry.kind, entry.content) else {
+            guard let record = LogEntryContent(kind: entry.kind, entry.content) else {
                 throw ToolFailure.corrupt(
                     "segment \(place.segment), byte \(place.offset): an entry of kind \(entry.kind) that cannot be read"
                 )

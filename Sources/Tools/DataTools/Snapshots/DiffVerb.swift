@@ -222,11 +222,11 @@ struct SnapshotComparison {
         var stored: [WaitedKey: (type: ValueType, cells: [(name: [UInt8], value: [UInt8])])] = [:]
         for key in cells.keys.filter({ $0.database >= Limits.databasesMax && $0.database != QuotaLedger.database }) {
             let place = WaitedKey(database: key.database, name: key.key)
-            guard !SystemRecord.stored(in: place).isEmpty else { continue }
+            guard !SystemDefinition.stored(in: place).isEmpty else { continue }
             let value = cells.removeValue(forKey: key)?.state.visible(at: now) ?? []
             stored[place, default: (key.type, [])].cells.append((key.element, value))
         }
-        for record in SystemRecord.allCases where !record.row.exports.isEmpty {
+        for record in SystemDefinition.allCases where !record.row.exports.isEmpty {
             var place = DatabaseKey(database: record.row.key.database, key: record.row.key.name)
             place.type = .hash
             for entry in record.entries(in: stored[record.row.key].map { VisibleValue($0.type, cells: $0.cells) }) {

@@ -118,9 +118,9 @@ extension [UInt8] {
         }
     }
 
-    /// For the state of `SystemRecord.partition`.
+    /// For the state of `SystemDefinition.partition`.
     func readingRecords<Result>(_ body: (PartitionVisit) -> Result) throws(ToolFailure) -> Result {
-        try withExtendedLifetime(loaded(partition: SystemRecord.partition, at: 0)) { body($0.visit) }
+        try withExtendedLifetime(loaded(partition: SystemDefinition.partition, at: 0)) { body($0.visit) }
     }
 }
 
@@ -147,8 +147,8 @@ extension VisibleKey {
     /// Whether it is in a system database.
     var isOfSystem: Bool { database >= Limits.databasesMax }
 
-    func records(carriedBy export: SystemRecord.Export) -> [SystemRecord] {
-        SystemRecord.stored(in: WaitedKey(database: database, name: name.array)).filter {
+    func records(carriedBy export: SystemDefinition.Export) -> [SystemDefinition] {
+        SystemDefinition.stored(in: WaitedKey(database: database, name: name.array)).filter {
             $0.row.exports.contains(export)
         }
     }

@@ -88,7 +88,7 @@ final class NodeWriter {
     }
 
     /// An index or an alias that the node has already keeps its definition.
-    func create(_ entries: [SystemRecord.Entry], of record: SystemRecord) throws(ToolFailure) {
+    func create(_ entries: [SystemDefinition.Entry], of record: SystemDefinition) throws(ToolFailure) {
         try select(record.row.moduleDatabase)
         for entry in entries { try enqueue(entry.creation, .other) }
     }

@@ -90,7 +90,7 @@ struct RenewedSnapshot: SnapshotSource {
     {
         let loaded = if let reader { reader } else { try LoadedState(state, partition: partition, at: now) }
         defer { extendLifetime(loaded) }
-        let omitted = SystemRecord.allCases.filter { !$0.row.exports.contains(.directory) || $0 == .keyspaces }.map(
+        let omitted = SystemDefinition.allCases.filter { !$0.row.exports.contains(.directory) || $0 == .keyspaces }.map(
             \.row.key)
         let replaced = keyspaces + releasedKeyspaces
         var quotas: [WaitedKey] = []

@@ -280,7 +280,7 @@ struct RestorePlan {
         try directory.keep(facts, in: &manifest, keeping: 1, durablePosition: 0)
         try strong?.writeKeyspaces(into: path)
         if origin.clusterID != nil {
-            let records = try source.state(SystemRecord.partition).readingRecords {
+            let records = try source.state(SystemDefinition.partition).readingRecords {
                 ClusterRecords(reading: $0.key(ClusterRecords.key, database: StoredUsers.database))
             }
             try BackupState.held(request: records.fields[ClusterRecords.backupRequestField] ?? "").write(in: path)

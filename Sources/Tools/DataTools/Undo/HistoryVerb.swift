@@ -221,7 +221,7 @@ private final class KeyHistory {
         show(KeyVersion(unixMilliseconds: time, events: ["snapshot"], look: look))
     }
 
-    func replay(_ record: LogRecord, loggedAt time: Int64, _ replayer: inout LogReplayer<Undisturbed>)
+    func replay(_ record: LogEntryContent, loggedAt time: Int64, _ replayer: inout LogReplayer<Undisturbed>)
         throws(ReplayFailure)
     {
         let index = partition.pointee.index

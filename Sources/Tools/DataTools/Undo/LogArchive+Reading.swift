@@ -51,9 +51,9 @@ extension LogArchive {
 }
 
 extension LogBatch {
-    func forEachRecord(_ body: (LogRecord) throws -> Void) throws {
+    func forEachRecord(_ body: (LogEntryContent) throws -> Void) throws {
         do {
-            for entry in entries { try body(LogRecord(checking: entry.kind, entry.content)) }
+            for entry in entries { try body(LogEntryContent(checking: entry.kind, entry.content)) }
         } catch let failure as ReplayFailure {
             throw ToolFailure.corrupt("segment \(segment), byte \(fileOffset): the log batch contains \(failure)")
         }

@@ -36,7 +36,7 @@ final class LogSpool {
     /// A record goes whole to each share that it concerns, because a transaction is included whole or not at all.
     func add(kind: Int, _ content: ByteView, unixMilliseconds: Int64) throws {
         var concerned = PartitionSet()
-        switch try LogRecord(checking: kind, content) {
+        switch try LogEntryContent(checking: kind, content) {
         case .frames(let frames):
             var reader = LoggedFrames(.frames(frames))
             _ = try reader.next { partition in

@@ -108,7 +108,7 @@ final class NodeReplay {
             end: end)
         var later = Array(repeating: LaterWrites(), count: Slots.partitionCount)
         func take(_ kind: Int, _ content: ByteView, _ time: Int64) throws {
-            try replayer.replay(LogRecord(checking: kind, content), loggedAt: time) {
+            try replayer.replay(LogEntryContent(checking: kind, content), loggedAt: time) {
                 later[$0.partition].note($0.stamp, $1, of: keys)
             }
         }

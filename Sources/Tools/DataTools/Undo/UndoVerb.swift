@@ -242,23 +242,23 @@ public enum UndoVerb {
 
     /// A flush removes the search indexes with the keys. An undo of some keys leaves the indexes as they are.
     private static func restoreRecords(of past: PastSnapshot, _ target: UndoTarget, _ report: inout UndoReport) throws {
-        let records = SystemRecord.carried(by: .undo).filter {
+        let records = SystemDefinition.carried(by: .undo).filter {
             $0.row.moduleDatabase.map(past.keys.databases.contains) ?? true
         }
         guard past.keys.pattern == Array("*".utf8), !records.isEmpty else { return }
-        func entries(in state: [UInt8]) throws -> [[SystemRecord.Entry]] {
+        func entries(in state: [UInt8]) throws -> [[SystemDefinition.Entry]] {
             try state.readingRecords { visit in records.map { $0.entries(in: visit) } }
         }
-        var former = try entries(in: past.state(SystemRecord.partition))
+        var former = try entries(in: past.state(SystemDefinition.partition))
         if former.joined().isEmpty, past.moment.databases != nil, past.archive.isSpread {
             // Every home removes the definitions, possibly before the flush has reached their partition.
             let keys = KeySelection(pattern: records[0].row.key.name)
             let earlier = try PastSnapshot(
                 past.history, keyspaces: [], moment: past.moment.withoutFrames, keys: keys, tool: report.tool)
-            former = try entries(in: earlier.state(SystemRecord.partition))
+            former = try entries(in: earlier.state(SystemDefinition.partition))
         }
         if former.joined().isEmpty { return }
-        let present = try entries(in: target.present.crdtState(SystemRecord.partition))
+        let present = try entries(in: target.present.crdtState(SystemDefinition.partition))
         let writer = report.tool.isPreview ? nil : try NodeWriter(target.connection)
         for (record, (former, present)) in zip(records, zip(former, present)) {
             let missing = former.filter { entry in !present.contains { $0.name == entry.name } }

@@ -2,7 +2,7 @@
 import A2Base
 import A2Keyspace
 
-struct RecordPlace: Equatable {
+struct TierRecordPlace: Equatable {
     /// The offset of the record's header.
     let offset: Int
     let payloadBytes: Int
@@ -13,10 +13,10 @@ struct RecordPlace: Equatable {
     var bytes: Int { Self.headerBytes + payloadBytes }
 
     /// Whether reading the bytes between the two costs less than another read.
-    func isClose(after other: RecordPlace) -> Bool { 0...16 << 10 ~= offset - other.offset - other.bytes }
+    func isClose(after other: TierRecordPlace) -> Bool { 0...16 << 10 ~= offset - other.offset - other.bytes }
 }
 
-struct RecordTable {
+struct TierRecordTable {
     /// For a record, its offset and its length in words. For an unused number, the next unused one and a length of
     /// zero. The table grows in chunks, because copying all of it would stall the partitions.
     private var chunks: [[UInt64]] = []
@@ -35,14 +35,14 @@ struct RecordTable {
     var isFull: Bool { recordCount >= Int(UInt32.max) - 1 }
 
     /// Nil for a number that is not in use.
-    subscript(id: ColdID) -> RecordPlace? {
+    subscript(id: ColdID) -> TierRecordPlace? {
         guard id.rawValue < issuedCount, case let word = self[word: id.rawValue],
             case let length = word & (1 << Self.lengthBits - 1), length > 0
         else { return nil }
-        return RecordPlace(offset: Int(word >> Self.lengthBits) * 8, payloadBytes: Int(length) * 8)
+        return TierRecordPlace(offset: Int(word >> Self.lengthBits) * 8, payloadBytes: Int(length) * 8)
     }
 
-    mutating func move(_ id: ColdID, to place: RecordPlace) {
+    mutating func move(_ id: ColdID, to place: TierRecordPlace) {
         invariant(
             place.offset % 8 == 0 && place.payloadBytes / 8 < 1 << Self.lengthBits,
             "a record's place does not fit its word")

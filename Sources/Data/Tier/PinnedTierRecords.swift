@@ -16,7 +16,7 @@ final class ReadGroup: Sendable {
     func leave() { if remaining.subtract(1, ordering: .acquiringAndReleasing).newValue == 0 { completion() } }
 }
 
-struct PinnedRecords {
+struct PinnedTierRecords {
     private struct Pin {
         var count = 0
         var payload: [UInt64]?
@@ -93,7 +93,7 @@ struct PinnedRecords {
     mutating func requeue(_ id: ColdID) { queue.append(id) }
 
     /// Nil if there is none. The reader then waits for its wake-up. A batch is longer if one read has all its records.
-    mutating func takeBatch(orRest reader: WakeUp, _ table: RecordTable) -> [ColdID]? {
+    mutating func takeBatch(orRest reader: WakeUp, _ table: TierRecordTable) -> [ColdID]? {
         guard queueHead < queue.count else {
             idleReaders.append(reader)
             return nil

@@ -16,14 +16,14 @@ public enum FramesOfEntry {
     public static func read(
         kind: Int, _ content: ByteView, isWhole: Bool, of origin: Replica
     ) throws(FrameCodec.Failure) -> FramesOfEntry {
-        switch LogRecordKind(rawValue: kind) {
+        switch LogEntryKind(rawValue: kind) {
         case .frames:
             guard try FrameCodec.origin(of: content) == origin else { return .none }
             guard isWhole else { throw .incomplete }
             _ = try FrameCodec.place(of: content)
             return .frames(content)
         case .state:
-            guard case .state(_, let flags, _) = LogRecord(kind: kind, content) else { throw .malformed }
+            guard case .state(_, let flags, _) = LogEntryContent(kind: kind, content) else { throw .malformed }
             if flags.contains(.replaces) { return .replaced }
             return flags.contains(.adoptsOwnWrites) ? .recovered : .none
         case .keyStates, .event, nil: return .none

@@ -31,7 +31,7 @@ extension ClusterSession {
     }
 }
 
-struct RecordChange {
+struct ClusterRecordChange {
     private enum Outcome: Equatable {
         case done, unreachable
         case failed(String)

@@ -6,7 +6,7 @@ import A2Execution
 import A2NodeState
 import A2OS
 
-struct MigrationRecord {
+struct StoredMigration {
     let client: DirectClient<HostLocking>
     private let host: MigrationHost
     private let order: SourceOrder

@@ -8,7 +8,7 @@ import A2Keyspace
 import A2NodeState
 
 /// In the order in which they are recreated.
-public enum SystemRecord: CaseIterable, Sendable {
+public enum SystemDefinition: CaseIterable, Sendable {
     case keyspaces, scripts, libraries, indexes, aliases, dictionaries, users, settings
 
     public enum Export: Sendable {
@@ -101,11 +101,11 @@ public enum SystemRecord: CaseIterable, Sendable {
 
     public static var partition: Int { StoredUsers.partition }
 
-    public static func carried(by export: Export) -> [SystemRecord] {
+    public static func carried(by export: Export) -> [SystemDefinition] {
         allCases.filter { $0.row.exports.contains(export) }
     }
 
-    public static func stored(in key: WaitedKey) -> [SystemRecord] { allCases.filter { $0.row.key == key } }
+    public static func stored(in key: WaitedKey) -> [SystemDefinition] { allCases.filter { $0.row.key == key } }
 
     /// `value` is that of the row's key.
     public func entries(in value: VisibleValue?) -> [Entry] {
@@ -195,11 +195,11 @@ public enum SystemRecord: CaseIterable, Sendable {
 
 extension KeyspaceDefinition {
     /// Ids and voters are not part of it, because they differ after a correct restore.
-    public var entry: SystemRecord.Entry {
+    public var entry: SystemDefinition.Entry {
         var options = "DB \(database)".commandWords
         if scope != .automatic { options += (scope == .local ? "COMMIT LOCAL" : "COMMIT GLOBAL").commandWords }
         if !prefix.isEmpty { options += "PREFIX".commandWords + [prefix] }
-        return SystemRecord.Entry(Array(name.utf8), "A2.KEYSPACE CREATE", [Array(name.utf8)] + options)
+        return SystemDefinition.Entry(Array(name.utf8), "A2.KEYSPACE CREATE", [Array(name.utf8)] + options)
     }
 }
 

@@ -3,7 +3,7 @@ import A2Base
 import A2CRDT
 
 /// A row's quota state. Times are Unix milliseconds, or 0 for never; two versions merge by the maximum of each.
-public struct ShareRecord: Equatable, Sendable {
+public struct MemberShares: Equatable, Sendable {
     /// When the node detected that it had lost an earlier process' state, because its directory is new or a copy.
     public var forgotMilliseconds: Int64 = 0
     /// When every other node had reduced its share for this one.
@@ -33,7 +33,7 @@ public struct ShareRecord: Equatable, Sendable {
         out.append(UInt8(isOff ? 1 : 0))
     }
 
-    public mutating func formJoin(_ other: ShareRecord) {
+    public mutating func formJoin(_ other: MemberShares) {
         forgotMilliseconds = max(forgotMilliseconds, other.forgotMilliseconds)
         admittedMilliseconds = max(admittedMilliseconds, other.admittedMilliseconds)
         restsFromMilliseconds = max(restsFromMilliseconds, other.restsFromMilliseconds)

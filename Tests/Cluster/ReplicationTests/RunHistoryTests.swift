@@ -2,14 +2,14 @@
 import A2PeerWire
 import Testing
 
-@Suite struct RunRecordTests {
+@Suite struct RunHistoryTests {
     /// Each pair is the id and the base.
     private static func runs(_ pairs: (UInt64, UInt64)...) -> [DirectoryRun] {
         pairs.map { DirectoryRun(id: $0, baseTick: $1) }
     }
 
-    private static func record(_ runs: [DirectoryRun], fence: UInt64) -> RunRecord {
-        var record = RunRecord(incarnation: 7)
+    private static func record(_ runs: [DirectoryRun], fence: UInt64) -> RunHistory {
+        var record = RunHistory(incarnation: 7)
         record.runs = runs
         record.fenceTick = fence
         return record
@@ -22,7 +22,7 @@ import Testing
         for runs in [heard.runs, heard.runs + Self.runs((3, 250), (4, 300)), Self.runs((9, 250))] {
             #expect(heard.divergenceTick(from: runs) == nil)
         }
-        #expect(RunRecord(incarnation: 7).divergenceTick(from: heard.runs) == nil)
+        #expect(RunHistory(incarnation: 7).divergenceTick(from: heard.runs) == nil)
     }
 
     @Test("A directory diverges where it has missed a fence or a whole run") func diverges() {

@@ -11,7 +11,7 @@ import A2Base
 import A2CRDT
 import A2PeerWire
 
-public enum LogRecordKind: Int, Sendable {
+public enum LogEntryKind: Int, Sendable {
     case frames = 1
     case state = 3
     case keyStates = 4
@@ -98,7 +98,7 @@ public enum LogEvent: Equatable, Sendable {
 }
 
 /// A decoded log entry.
-public enum LogRecord {
+public enum LogEntryContent {
     case frames(ByteView)
     case state(partition: Int, LogStateFlags, ByteView)
     case keyStates(partition: Int, ByteView)
@@ -106,7 +106,7 @@ public enum LogRecord {
 
     /// Nil for malformed input. Frames are not validated.
     public init?(kind: Int, _ content: ByteView) {
-        switch LogRecordKind(rawValue: kind) {
+        switch LogEntryKind(rawValue: kind) {
         case .frames: self = .frames(content)
         case .state:
             var reader = ByteReader(content)
