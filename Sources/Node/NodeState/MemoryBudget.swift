@@ -45,7 +45,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     private let frequencyLogFactor = Atomic<Int>(10)
     private let frequencyDecayMinutes = Atomic<Int>(1)
     private let arenaTotals = Guarded(ArenaStatistics())
-    /// The peer thread sets it; see `ReadRelay`.
+    /// The peer thread sets it; see `ReadExchange`.
     public let reportRound = Guarded(ReportRound.off)
     /// For partitions that are created later.
     public let pages: PageSource

@@ -18,10 +18,10 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let antiEntropy: AntiEntropy<Locking>
     private let quarantineRepair: QuarantineRepair<Locking>
     private let quotas: QuotaExchange<Locking>
-    private let pubSub: PubSubRelay
-    private let reads: ReadRelay<Locking>
+    private let pubSub: PubSubExchange
+    private let reads: ReadExchange<Locking>
     private let claims: ClaimKeeper<Locking>
-    private let health: HealthRelay
+    private let health: HealthExchange
     private let quorums: QuorumExchange<Locking>
     private let freshness: FreshnessCheck<Locking>
     private let floors: FloorKeeper<Locking>
@@ -42,9 +42,9 @@ public final class PeerStack<Locking: PartitionLocking> {
         moves = Moves(replicator, recovered: recovered)
         antiEntropy = AntiEntropy(replicator)
         quotas = QuotaExchange(replicator, meters: recovered.meters)
-        pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
-        reads = ReadRelay(replicator)
-        health = HealthRelay(network)
+        pubSub = PubSubExchange(network, hasHoles: replicator.hasHoles)
+        reads = ReadExchange(replicator)
+        health = HealthExchange(network)
         reporter = ClusterReporter(replicator)
         let polls = VersionPolls(replicator)
         claims = ClaimKeeper(replicator, polls, recovered: recovered)

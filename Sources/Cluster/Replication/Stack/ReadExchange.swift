@@ -8,7 +8,7 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-final class ReadRelay<Locking: PartitionLocking>: PeerProtocol {
+final class ReadExchange<Locking: PartitionLocking>: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.reads]
     private let replicator: Replicator<Locking>

@@ -31,7 +31,7 @@ private struct MessageQueue {
     }
 }
 
-final class PubSubRelay: PeerProtocol {
+final class PubSubExchange: PeerProtocol {
     let network: PeerNetwork
     let followsStream = true
     let kinds: [MessageKind] = [.interest, .publish]

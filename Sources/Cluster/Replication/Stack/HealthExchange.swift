@@ -5,13 +5,13 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-final class HealthRelay: PeerProtocol {
+final class HealthExchange: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.health]
     private var sent: (number: Int, codes: [Finding.Code], milliseconds: Int64)?
     private var dueMilliseconds = Int64.min
 
-    /// The relay has no timer, because `ClusterReporter` causes a turn several times a second.
+    /// The exchange has no timer, because `ClusterReporter` causes a turn several times a second.
     private static let lookMilliseconds: Int64 = 100
     /// A report with the same codes is sent only to refresh its figures.
     private static let refreshMilliseconds: Int64 = 3000
