@@ -69,19 +69,19 @@ import Testing
             held.count(origin: Replica(node: 2)) == 3
                 && held.byteCount == 4 * (1 + HeldFrames.overheadBytes))
         var looks: [UInt8] = []
-        held.offer(partition: 1) { bytes in
+        held.retry(partition: 1) { bytes in
             looks.append(bytes[0])
             return false
         }
         #expect(Set(looks) == [5, 9] && looks.count == 2)
         looks = []
-        held.offer(partition: 1) { bytes in
+        held.retry(partition: 1) { bytes in
             looks.append(bytes[0])
             return bytes[0] < 7
         }
         #expect(looks.filter { $0 < 9 } == [5, 6, 7, 7])
         #expect(held.heads(partition: 1).count == 2 && held.occupied == [1])
-        held.offer(partition: 1) { _ in true }
+        held.retry(partition: 1) { _ in true }
         #expect(held.isEmpty && held.isEmpty(partition: 1))
         for tick in [3, 4] as [UInt64] {
             for node in [2, 3] as [UInt8] {
@@ -95,7 +95,7 @@ import Testing
             held.count(origin: Replica(node: 2)) == 0
                 && held.byteCount == 4 * (1 + HeldFrames.overheadBytes))
         #expect(held.heads(partition: 5).map(\.origin) == [Replica(node: 3)])
-        for partition in [1, 5] { held.offer(partition: partition) { _ in true } }
+        for partition in [1, 5] { held.retry(partition: partition) { _ in true } }
         #expect(held.isEmpty)
         let tooMuch = [UInt8](repeating: 0, count: 1001)
         #expect(!tooMuch.withView { insert($0, header(Self.stamp(1), 0)) } && held.occupied.isEmpty)

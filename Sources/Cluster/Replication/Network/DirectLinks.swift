@@ -243,7 +243,8 @@ extension PeerNetwork {
         else { return close(link) }
         if let request = link.tunnelRequest { return enterTunnel(request, after: greeting, link) }
         if let destination = greeting.destination { return serveTunnel(from: greeting.sender, to: destination, link) }
-        guard formation.isMember, link.offer == nil, dialled.map({ $0 == target }) ?? link.handshake.awaitsHello else {
+        guard formation.isMember, link.standby == nil, dialled.map({ $0 == target }) ?? link.handshake.awaitsHello
+        else {
             return close(link)
         }
         if dialled == nil {

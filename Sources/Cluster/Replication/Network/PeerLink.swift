@@ -49,8 +49,8 @@ final class PeerLink {
     var helper: UInt8?
     /// Set while the connection ends at a helper, which has not agreed to the tunnel yet.
     var tunnelRequest: Tunnels.Request?
-    /// Set while the connection is an unused offer.
-    var offer: Offers.Role?
+    /// Set while the connection is an unused standby.
+    var standby: Standbys.Role?
     /// The peer is in another region.
     var isRemote = false
     /// Whether the peer has a data directory. Known only on a link that this node has dialled.

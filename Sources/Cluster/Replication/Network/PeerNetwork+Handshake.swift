@@ -48,7 +48,7 @@ extension PeerNetwork {
         if let request = link.tunnelRequest {
             return greetDirect(request.helper, destination: request.destination, on: link)
         }
-        if case .made(let node) = link.offer { return greetDirect(node, destination: nodeID, on: link) }
+        if case .made(let node) = link.standby { return greetDirect(node, destination: nodeID, on: link) }
         guard link.isUpstream else { return }
         guard linksWithPeers else { return introduce(link) }
         link.handshake = handshake(.dialler, helper: link.helper)
@@ -152,7 +152,7 @@ extension PeerNetwork {
     func advance(_ link: PeerLink, _ message: LinkMessage, _ now: Moment) {
         guard formation.isWaiting || isAdmitted(link) else { return turnAway(link, message, now) }
         if case .direct(let greeting) = message { return receive(greeting, link) }
-        guard directLinks.dialled[link.number] == nil, link.tunnelRequest == nil, link.offer == nil else {
+        guard directLinks.dialled[link.number] == nil, link.tunnelRequest == nil, link.standby == nil else {
             return close(link)
         }
         // The node may have joined a cluster since it accepted the connection.

@@ -83,9 +83,9 @@ extension PeerNetwork {
 
     public func dialFailed(target index: Int, reason: String, _ now: Moment) {
         setClock(now)
-        if let node = Offers.node(ofTarget: index) {
-            offers.dialling.remove(node)
-            return delayOffers(to: node, now)
+        if let node = Standbys.node(ofTarget: index) {
+            standbys.dialling.remove(node)
+            return delayStandbys(to: node, now)
         }
         tunnels.dialling[index] = nil
         if index >= Tunnels.targetOffset { return }
@@ -112,12 +112,12 @@ extension PeerNetwork {
         setClock(now)
         let helper = tunnels.agreed.removeValue(forKey: number)?.helper
         let request = helper == nil ? tunnels.dialling.removeValue(forKey: target) : nil
-        let offeredTo = Offers.node(ofTarget: target)
-        if let offeredTo { offers.dialling.remove(offeredTo) }
+        let standbyFor = Standbys.node(ofTarget: target)
+        if let standbyFor { standbys.dialling.remove(standbyFor) }
         let direct = DirectLinks.target(numbered: target)
         var index: Int?
         let address: String
-        if let member = request?.helper ?? direct?.node ?? offeredTo {
+        if let member = request?.helper ?? direct?.node ?? standbyFor {
             address = upstreams.first { $0.peer?.node == member }?.place ?? socket
             if let direct, request == nil { directLinks.noteDialled(direct, link: number) }
         } else {
@@ -136,7 +136,7 @@ extension PeerNetwork {
         link.socketAddress = try? PeerAddress(socket)
         link.tunnelRequest = request
         link.helper = helper
-        link.offer = offeredTo.map { .made(to: $0) }
+        link.standby = standbyFor.map { .made(to: $0) }
         insert(link)
         if let sealed = link.sealed { return sealed.start() }
         greet(link)
@@ -164,10 +164,10 @@ extension PeerNetwork {
         let link = links.remove(at: index)
         forget(link)
         if let request = link.tunnelRequest { abandon(request, now) }
-        if case .made(let node) = link.offer,
+        if case .made(let node) = link.standby,
             now.monotonicMilliseconds - link.openedMilliseconds < settings.timing.tunnelMilliseconds
         {
-            delayOffers(to: node, now)
+            delayStandbys(to: node, now)
         }
         if let target = link.target, link.helper == nil {
             targets[target].state = .waiting
@@ -432,8 +432,8 @@ extension PeerNetwork {
             let which = policy == .down ? "the direct path to" : "the links with"
             log(.notice, "A2.LINK disabled \(which) node \(number): A2.LINK \(number) UP undoes that")
             for link in links where link.peer?.node == number {
-                let isOffered = link.helper == number || link.helper == nodeID
-                if isOffered || policies.forbids(number, helper: link.helper) { close(link) }
+                let isOnStandby = link.helper == number || link.helper == nodeID
+                if isOnStandby || policies.forbids(number, helper: link.helper) { close(link) }
             }
         case .delay(let milliseconds): log(.notice, "A2.LINK delays node \(number) by \(milliseconds) ms")
         }

@@ -43,7 +43,7 @@ public final class PeerNetwork {
     var peers: [Peer] = []
     var policies = LinkPolicies()
     var tunnels = Tunnels()
-    var offers = Offers()
+    var standbys = Standbys()
     var directLinks = DirectLinks()
     /// How far each peer's backlog is durable here, including from earlier runs.
     var storedResumePoints: [HandshakeFacts.ResumePoint] = []

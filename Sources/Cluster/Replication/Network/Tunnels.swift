@@ -4,7 +4,7 @@
 /// bytes, so the two ends authenticate and encrypt as on any connection. The direct links take the path of the ordinary
 /// one. The node keeps dialling the member itself, and a link that succeeds replaces the tunnel.
 ///
-/// If the helper is the destination itself, the connection is one of its `Offers`.
+/// If the helper is the destination itself, the connection is one of its `Standbys`.
 import A2Base
 import A2Membership
 import A2PeerWire
@@ -55,7 +55,7 @@ extension PeerNetwork {
 
     func maintainTunnels(_ now: Moment) {
         guard settings.timing.tunnelMilliseconds > 0, !isGone else { return }
-        maintainOffers(now)
+        maintainStandbys(now)
         let former = exchange(&tunnels.outages, with: [:])
         for member in members.present where member.node != nodeID {
             guard isBroken(member, wasBroken: former[member.replica] != nil, now) else { continue }
@@ -100,7 +100,7 @@ extension PeerNetwork {
     }
 
     func dial(_ request: Tunnels.Request, _ now: Moment) {
-        if request.helper == request.destination { return awaitOffer(for: request, now) }
+        if request.helper == request.destination { return awaitStandby(for: request, now) }
         guard let address = directUpstream(to: request.helper).flatMap(ownAddress) else { return abandon(request, now) }
         tunnels.dialling[request.target] = request
         actions.append(.dial(target: request.target, address: address))
@@ -127,11 +127,11 @@ extension PeerNetwork {
     }
 
     func serveTunnel(from source: UInt8, to destination: UInt8, _ link: PeerLink) {
-        if destination == source { return receiveOffer(from: source, link) }
-        if destination == nodeID, link.offer == .made(to: source) {
+        if destination == source { return receiveStandby(from: source, link) }
+        if destination == nodeID, link.standby == .made(to: source) {
             return openTunnel(from: source, to: destination, at: .thisNode, link)
         }
-        guard link.handshake.awaitsHello, link.offer == nil else { return close(link) }
+        guard link.handshake.awaitsHello, link.standby == nil else { return close(link) }
         if let address = directUpstream(to: destination).flatMap(ownAddress) {
             probe("a member serves a tunnel")
             return openTunnel(from: source, to: destination, at: .address(address), link)
@@ -139,7 +139,7 @@ extension PeerNetwork {
         guard tunnels.helpers[destination] == destination else { return close(link) }
         let request = Tunnels.Request(
             target: 0, helper: destination, destination: destination, source: (source, link.number))
-        awaitOffer(for: request, now)
+        awaitStandby(for: request, now)
     }
 
     private func openTunnel(from source: UInt8, to destination: UInt8, at end: TunnelEnd, _ link: PeerLink) {

@@ -16,7 +16,7 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
     let kinds: [MessageKind] = [.floors]
     private let replicator: Replicator<Locking>
     /// By partition, a higher floor that holds here once the copy has these versions.
-    private var offers: [Int: (floor: Stamp, versions: VersionVector)] = [:]
+    private var pendingFloors: [Int: (floor: Stamp, versions: VersionVector)] = [:]
     private var announced: [Int: Stamp] = [:]
     /// The floor of complete copies keeps rising if only one direction of a link is broken.
     private var nextWriteMilliseconds = Int64.min
@@ -40,25 +40,26 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
             raise()
             announce()
             persist(now)
-        case .versionsReported(let report, let link) where !faults.contains(.keepsFloorOfBase): noteOffers(report, link)
+        case .versionsReported(let report, let link) where !faults.contains(.keepsFloorOfBase):
+            notePendingFloors(report, link)
         case .rolledBack:
             network.holdings.floors = Floors()
             network.holdings.durableFloors = Floors()
             network.keepCluster()
             fallthrough
         case .startedOver:
-            offers = [:]
+            pendingFloors = [:]
             durable = DurableProgress(Floors())
         default: break
         }
     }
 
-    private func noteOffers(_ report: VersionsReport, _ link: PeerLink) {
+    private func notePendingFloors(_ report: VersionsReport, _ link: PeerLink) {
         guard link.receiving.comparison.coversHolding, let theirs = link.receiving.question.theirs else { return }
         network.holdings.own.partitions(in: .serving).forEach { partition in
             let floor = link.receiving.question.floors[partition, theirs[partition]]
             guard floor > network.holdings.floors[partition, .serving] else { return }
-            offers[partition] = (
+            pendingFloors[partition] = (
                 floor, report.partitions.first { $0.partition == partition }?.versions ?? VersionVector()
             )
         }
@@ -72,11 +73,11 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
         let reached = max(stability.lowest(of: replicator.fences), stability.highestAnnouncedCut)
         floors.complete = max(floors.complete, faults.contains(.takesCutForFloor) ? stability.cut : reached)
         let serving = network.holdings.own.partitions(in: .serving)
-        offers = offers.filter { serving.contains($0.key) }
-        for (partition, offer) in offers.sorted(by: { $0.key < $1.key })
-        where replicator.executor.versions(partition).covers(offer.versions) {
-            floors.raise(partition, to: offer.floor)
-            offers[partition] = nil
+        pendingFloors = pendingFloors.filter { serving.contains($0.key) }
+        for (partition, pending) in pendingFloors.sorted(by: { $0.key < $1.key })
+        where replicator.executor.versions(partition).covers(pending.versions) {
+            floors.raise(partition, to: pending.floor)
+            pendingFloors[partition] = nil
         }
         if faults.contains(.givesServingCopiesOwnFloor) { serving.forEach { floors.raise($0, to: floors.complete) } }
         floors.serving = floors.serving.filter { serving.contains($0.key) || network.holdings.based.contains($0.key) }

@@ -164,9 +164,9 @@ struct HeldFrames {
 
     // MARK: applying
 
-    /// Offers the first frame of each origin in a partition, and removes those for which `isDone` returns true, until
+    /// Retries the first frame of each origin in a partition, and removes those for which `isDone` returns true, until
     /// no more progress is made.
-    mutating func offer(partition: Int, _ isDone: (_ bytes: [UInt8]) -> Bool) {
+    mutating func retry(partition: Int, _ isDone: (_ bytes: [UInt8]) -> Bool) {
         var moves = true
         while moves {
             moves = false
@@ -204,7 +204,7 @@ struct HeldFrames {
     }
 
     /// Call `advanceBarrier` afterwards.
-    mutating func removeAll(partition: Int) { offer(partition: partition) { _ in true } }
+    mutating func removeAll(partition: Int) { retry(partition: partition) { _ in true } }
 
     private mutating func change(_ origin: Replica, by amount: Int) {
         if let index = counts.firstIndex(where: { $0.replica == origin }) {

@@ -303,22 +303,22 @@ extension Replicator {
     /// Retries a partition's held frames, since a dependency may have arrived.
     func retry(_ partition: Int, _ now: Moment) {
         guard !held.isEmpty(partition: partition) else { return }
-        offerHeldFrames(partition, now)
+        retryHeldFrames(partition, now)
         releaseBarriers(now)
     }
 
     func releaseBarriers(_ now: Moment) {
         while let released = held.advanceBarrier() {
             probe("a barrier releases held frames")
-            offerHeldFrames(released, now)
+            retryHeldFrames(released, now)
             requestGaps(released, answeredBy: nil, now)
         }
     }
 
-    private func offerHeldFrames(_ partition: Int, _ now: Moment) {
+    private func retryHeldFrames(_ partition: Int, _ now: Moment) {
         var dropped: [Replica] = []
         let barriers = held.barriers
-        held.offer(partition: partition) { bytes in
+        held.retry(partition: partition) { bytes in
             bytes.withView { bytes in
                 guard let frame = try? FrameCodec.decode(bytes) else { return true }
                 if executor.versions(partition).covers(frame.header.stamp) { return true }

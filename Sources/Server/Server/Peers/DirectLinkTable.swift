@@ -182,13 +182,13 @@ final class DirectLinkTable {
     /// The link's node sends no heartbeats. If this link is silent too, requests should not wait for it much longer.
     func suspect(_ end: LinkEnd) { self[end]?.isSuspected = true }
 
-    /// A link on a former path is broken, or would depend on its helper for no reason. An offered
+    /// A link on a former path is broken, or would depend on its helper for no reason. A standby
     /// connection has no such helper, and closing it would fail the requests on it.
     private func isAllowed(_ link: DirectLink) -> Bool {
-        let isOffered = link.helper == link.end.node
-        return peers.allows(link.end.node, helper: isOffered ? nil : link.helper)
+        let isOnStandby = link.helper == link.end.node
+        return peers.allows(link.end.node, helper: isOnStandby ? nil : link.helper)
             && !peers.revokedLinks.contains(link.end.link)
-            && (!link.isDialler || isOffered || link.helper == peers.helpers[link.end.node])
+            && (!link.isDialler || isOnStandby || link.helper == peers.helpers[link.end.node])
     }
 
     private func announce(_ link: DirectLink, now: Int64) {
