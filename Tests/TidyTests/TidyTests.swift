@@ -82,7 +82,7 @@ import Testing
                 "the same, for a value that the node has promised to keep",
             "Sources/Support/OS/HugePages.swift":
                 "without memory the process cannot continue, and the reason must be seen",
-            "Tests/Data/CRDTTests/Cluster.swift": "a record that its own encoder wrote",
+            "Tests/Data/CRDTTests/CRDTCluster.swift": "a record that its own encoder wrote",
             "Tests/Fuzzing/Fuzzer/main.swift": "libFuzzer saves an input only if it crashes the process",
         ])
         check(SourceTree.swift, except: exemptions) { CodeRules.word("fatal" + "Error", $0) }

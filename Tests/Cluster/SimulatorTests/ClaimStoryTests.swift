@@ -18,7 +18,7 @@
     ///     4r      it reads; 4R begins a read, 4. ends it 2!      node 2 restarts
     private final class ClaimStory {
         private(set) var isStale = false
-        private let scenario: Scenario
+        private let scenario: DirectedScenario
         private var acknowledgedCount = 0
         private var isReading = false
 
@@ -26,7 +26,7 @@
         private static let partition = Slots.partition(key)
 
         init(copies: UInt8, without rule: ReplicatorFaults) throws {
-            scenario = Scenario([]) {
+            scenario = DirectedScenario([]) {
                 $0 = ClusterPlan(.disks, nodes: 4)
                 $0.skewMilliseconds = 0
                 $0.driftMax = 0

@@ -11,7 +11,7 @@ import Testing
 @testable import A2Simulator
 
 @Suite struct ClientEventTests {
-    private let scenario = Scenario.mesh(2)
+    private let scenario = DirectedScenario.mesh(2)
 
     private func takeEvents(_ index: Int) -> [ClientEvent] {
         scenario.node(index).core.node.clientEvents.takeAll(for: 0)

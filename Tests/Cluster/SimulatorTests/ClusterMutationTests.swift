@@ -33,7 +33,7 @@
 
         @Test("A fence that overtakes the frames in the backlog is caught", arguments: [false, true])
         func earlyFence(isMutated: Bool) throws {
-            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], backlogBytes: 1 << 22) {
+            let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]], backlogBytes: 1 << 22) {
                 $0.faultsOfReplication = isMutated ? .fenceBeforeFrames : []
             }
             scenario.pass(1500)

@@ -17,8 +17,10 @@ import A2Replication
     @Suite(.longRunning) struct DigestPaceTests {
         private static let fieldCount = 60_000
 
-        private func filledPair() -> Scenario {
-            let scenario = Scenario([[1], [0]], backlogBytes: 1 << 22) { $0.timing.antiEntropyMilliseconds = 30_000 }
+        private func filledPair() -> DirectedScenario {
+            let scenario = DirectedScenario([[1], [0]], backlogBytes: 1 << 22) {
+                $0.timing.antiEntropyMilliseconds = 30_000
+            }
             scenario.pass(1500)
             scenario.node(0).core.executor.rehearsesRollback = false
             for first in stride(from: 0, to: Self.fieldCount, by: 2000) {
@@ -30,7 +32,7 @@ import A2Replication
         }
 
         /// The visits of tables in each millisecond.
-        private func visits(_ scenario: Scenario, milliseconds: Int) -> [Int] {
+        private func visits(_ scenario: DirectedScenario, milliseconds: Int) -> [Int] {
             (0..<milliseconds).map { _ in
                 let before = Table.visits
                 scenario.pass(1)

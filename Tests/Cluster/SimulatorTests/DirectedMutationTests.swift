@@ -15,7 +15,7 @@ import A2Replication
     @Suite struct DirectedMutationTests {
         @Test("A joiner is counted by a member that has not met it", arguments: [true, false])
         func joiner(hasRule: Bool) {
-            let scenario = Scenario([[1], [0]]) { if !hasRule { $0.faultsOfReplication = .countsMetOnly } }
+            let scenario = DirectedScenario([[1], [0]]) { if !hasRule { $0.faultsOfReplication = .countsMetOnly } }
             scenario.pass(1500)
             scenario.part(1, 2)
             scenario.cluster.start(2, seeds: [0])
@@ -33,7 +33,7 @@ import A2Replication
         /// Node 1 gets the writes of node 2 only in states of node 0, whose later slices show more than their head covers.
         @Test("A remove covers what a state has shown ahead of its versions", arguments: [true, false])
         func seenAhead(hasRule: Bool) throws {
-            let scenario = Scenario([[1, 2], [0, 2], [0, 1]]) { plan in
+            let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]]) { plan in
                 plan.slowPipesPercent = 100
                 plan.outputBytesMax = 300
                 plan.stateMessageBytesMax = 256

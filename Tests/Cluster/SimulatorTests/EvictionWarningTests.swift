@@ -11,25 +11,25 @@ import Testing
 @testable import A2Simulator
 
 @Suite struct EvictionWarningTests {
-    private func fill(_ scenario: Scenario, _ index: Int) {
+    private func fill(_ scenario: DirectedScenario, _ index: Int) {
         let value = String(repeating: "x", count: 2000)
         for number in 0..<400 { scenario.run(index, "SET key:\(number) \(value)") }
         scenario.node(index).core.executor.publishCounters()
         scenario.pass(500)
     }
 
-    private func limit(_ scenario: Scenario, _ index: Int) {
+    private func limit(_ scenario: DirectedScenario, _ index: Int) {
         let reply = scenario.run(index, "CONFIG SET maxmemory-policy allkeys-lru maxmemory 400000")
         #expect(reply == .simple(Array("OK".utf8)))
     }
 
-    private func warnings(_ scenario: Scenario, _ index: Int) -> [String] {
+    private func warnings(_ scenario: DirectedScenario, _ index: Int) -> [String] {
         scenario.node(index).lines.map(\.text).filter { $0.contains("evicts keys that others have room for") }
     }
 
     @Test("A node that evicts what its peer has room for warns in its log and its report, until the limits are alike")
     func warns() {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         limit(scenario, 0)
         fill(scenario, 0)
         guard case .integer(let left) = scenario.run(1, "DBSIZE") else {
@@ -49,7 +49,7 @@ import Testing
 
     @Test("A minute after the last eviction there is nothing to warn of any more")
     func ends() {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         limit(scenario, 0)
         fill(scenario, 0)
         scenario.pass(50_000)
@@ -60,7 +60,7 @@ import Testing
 
     @Test("A node keeps the keys that only its peer's clients read", arguments: ["allkeys-lru", "allkeys-lfu"])
     func remoteReads(policy: String) {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         for index in 0..<2 { scenario.run(index, "CONFIG SET maxmemory-policy \(policy) maxmemory 200000") }
         let value = String(repeating: "x", count: 1000)
         let hot = (0..<10).map { "{a}hot\($0)" }

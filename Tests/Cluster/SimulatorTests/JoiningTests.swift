@@ -14,9 +14,9 @@ import Testing
 
     /// No node runs yet. Messages from the first place to the third take 200 ms, and from the second to the first 40 ms.
     private func world(seed: UInt64 = 7, disks: Bool = false, adjust: (inout ClusterPlan) -> Void = { _ in })
-        -> Scenario
+        -> DirectedScenario
     {
-        let scenario = Scenario([], seed: seed) { plan in
+        let scenario = DirectedScenario([], seed: seed) { plan in
             plan.nodes = 3
             plan.durablePercent = disks ? 100 : 0
             adjust(&plan)
@@ -27,12 +27,12 @@ import Testing
         return scenario
     }
 
-    private func startAll(_ scenario: Scenario, _ seeds: [[Int]] = mesh) {
+    private func startAll(_ scenario: DirectedScenario, _ seeds: [[Int]] = mesh) {
         for (index, seeds) in seeds.enumerated() { scenario.cluster.start(index, seeds: seeds) }
         for index in seeds.indices { scenario.runUntilTaken(index, "INCR {a}started") }
     }
 
-    private func isLoading(_ scenario: Scenario, _ index: Int) -> Bool {
+    private func isLoading(_ scenario: DirectedScenario, _ index: Int) -> Bool {
         ["GET {a}k", "SET {a}k v", "A2.READY"].allSatisfy { text(scenario.run(index, $0)).contains("LOADING") }
     }
 
@@ -53,7 +53,7 @@ import Testing
     }
 
     @Test("A node whose only peer is itself founds at once") func ownAddress() {
-        let scenario = Scenario([[0]])
+        let scenario = DirectedScenario([[0]])
         #expect(scenario.run(0, "SET {a}k v") == .ok)
     }
 
@@ -220,7 +220,7 @@ import Testing
 
     @Test("The members refuse a node that an expelled node has let in, and it stops taking writes")
     func letInByExpelled() {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]])
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]])
         scenario.pass(1500)
         let cuts = [(0, 2), (1, 2), (0, 3), (1, 3)]
         for (left, right) in cuts { scenario.part(left, right) }

@@ -119,7 +119,7 @@ import A2Replication
 
         @Test("One field that differs is repaired without sending the hash", arguments: [0, 1])
         func repair(spoiled: Int) {
-            let scenario = Scenario.mesh(3, backlogBytes: 1 << 20)
+            let scenario = DirectedScenario.mesh(3, backlogBytes: 1 << 20)
             for command in Self.kinds[1].commands(count: 3000) { scenario.run(0, command) }
             scenario.pass(3000)
             let core = scenario.node(spoiled).core

@@ -14,14 +14,14 @@ import Testing
     /// Both orders of the two partitions.
     private static let names = [["{a}x", "{b}x"], ["{b}x", "{a}x"]]
 
-    private func slowMesh() -> Scenario {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]])
+    private func slowMesh() -> DirectedScenario {
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]])
         scenario.cluster.delays = scenario.cluster.delays.map { $0.map { _ in 50 } }
         scenario.pass(3000)
         return scenario
     }
 
-    private func expectOneName(_ names: [String], _ scenario: Scenario) {
+    private func expectOneName(_ names: [String], _ scenario: DirectedScenario) {
         for millisecond in 0..<1000 {
             scenario.pass(1)
             for node in 1...2 where scenario.run(node, "EXISTS \(names[0]) \(names[1])", later: 0) == .integer(0) {
@@ -59,7 +59,7 @@ import Testing
     @Test("Large frames for a peer that is away take bounded memory, and it catches up", arguments: [false, true])
     func bounded(hasLog: Bool) {
         // The simulator fails some reads of the log at random. With this seed it spares the first.
-        let scenario = Scenario([[1], [0]], hasLog ? .disks : .calm, seed: 8) { $0.startsApart = false }
+        let scenario = DirectedScenario([[1], [0]], hasLog ? .disks : .calm, seed: 8) { $0.startsApart = false }
         scenario.pass(1500)
         scenario.runUntilTaken(0, "SET k v")
         scenario.pass(3000)

@@ -13,11 +13,11 @@ import Testing
 @testable import A2Simulator
 
 @Suite(.longRunning) struct LiveExpelTests {
-    private func expelFirst(by index: Int, _ scenario: Scenario, isForced: Bool = false) {
+    private func expelFirst(by index: Int, _ scenario: DirectedScenario, isForced: Bool = false) {
         scenario.node(index).stack.request(.expel(node: 1, isForced: isForced), scenario.cluster.moment(index))
     }
 
-    private func expectEqualData(_ scenario: Scenario) {
+    private func expectEqualData(_ scenario: DirectedScenario) {
         scenario.pass(20_000)
         let counts = scenario.cluster.members.map { scenario.run($0, "DBSIZE") }
         #expect(counts.allSatisfy { $0 == counts[0] }, "\(counts)")
@@ -27,7 +27,7 @@ import Testing
     /// The time of the reconnection decides which of the two dials first.
     @Test("A report that a member sends before it hears of the expel is not its last", arguments: 0..<8)
     func earlyReport(phase: Int64) {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]])
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]])
         scenario.pass(20_000)
         for other in [0, 1] { scenario.part(2, other) }
         scenario.breakConnections()
@@ -46,7 +46,7 @@ import Testing
 
     @Test("A joiner that the expelling node did not know passes on the writes of the expelled one", arguments: 0..<8)
     func unknownJoiner(phase: Int64) {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]])
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]])
         scenario.pass(5000)
         for other in [0, 1, 3] { scenario.part(2, other) }
         scenario.cluster.start(3, seeds: [0])
@@ -71,7 +71,7 @@ import Testing
         "A member that has answered is asked again when the source of its later writes is lost",
         arguments: [false, true])
     func lostRelay(isReplaced: Bool) {
-        let scenario = Scenario((0..<4).map { _ in [0, 1, 2, 3] }) { plan in
+        let scenario = DirectedScenario((0..<4).map { _ in [0, 1, 2, 3] }) { plan in
             // The periodic requests for reports would close the gap in most schedules.
             plan.timing.antiEntropyMilliseconds = 0
             plan.timing.gapMilliseconds = 600_000
@@ -109,7 +109,7 @@ import Testing
     func random(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         let count = 3 + random.below(2)
-        let scenario = Scenario([], seed: seed) {
+        let scenario = DirectedScenario([], seed: seed) {
             $0.nodes = count + 1
             $0.durablePercent = 100
         }

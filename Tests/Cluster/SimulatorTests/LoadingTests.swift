@@ -9,7 +9,7 @@ import Testing
     private let loading = ReplyValue.error(Array("LOADING Redis is loading the dataset in memory".utf8))
 
     /// The distinct replies to reads of a key, in order.
-    private func answers(_ scenario: Scenario, _ milliseconds: Int64) -> [ReplyValue] {
+    private func answers(_ scenario: DirectedScenario, _ milliseconds: Int64) -> [ReplyValue] {
         var answers: [ReplyValue] = []
         for _ in 0..<milliseconds / 5 {
             let reply = scenario.run(0, "GET {a}x", later: 5)
@@ -20,7 +20,7 @@ import Testing
 
     @Test("A node that comes back with nothing shows no key as missing that its peers have", arguments: [2, 3])
     func comesBack(size: Int) {
-        let scenario = Scenario.mesh(size)
+        let scenario = DirectedScenario.mesh(size)
         scenario.run(1, "SET {a}x 1")
         scenario.pass(500)
         scenario.crash(0)
@@ -33,7 +33,7 @@ import Testing
 
     @Test("A node keeps answering LOADING while the data of its peers arrives slowly")
     func slowly() {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         scenario.run(1, "SET {a}x 1")
         scenario.pass(500)
         scenario.crash(0)
@@ -49,7 +49,7 @@ import Testing
 
     @Test("A node that reaches no peer keeps answering LOADING, and logs the address every ten seconds")
     func alone() {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         for index in 0..<2 { scenario.crash(index) }
         scenario.cluster.start(0, seeds: [1])
         scenario.pass(35_000)

@@ -15,7 +15,7 @@ import Testing
 
     /// Each key expires after a second. Upkeep runs ten times a second, as in a server. Returns the mean memory of nodes 0 and
     /// 1 in each second.
-    private func load(_ scenario: Scenario, seconds: Int, keysPerSecond: Int) -> [Int] {
+    private func load(_ scenario: DirectedScenario, seconds: Int, keysPerSecond: Int) -> [Int] {
         var number = 0
         return (0..<seconds).map { second in
             var bytes = 0
@@ -39,14 +39,14 @@ import Testing
         }
     }
 
-    private func withoutThirdNode() -> Scenario {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]]) { $0.timing.antiEntropyMilliseconds = 30_000 }
+    private func withoutThirdNode() -> DirectedScenario {
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]]) { $0.timing.antiEntropyMilliseconds = 30_000 }
         scenario.pass(3000)
         for index in 0..<2 { scenario.part(index, 2) }
         return scenario
     }
 
-    private func expectAgreement(_ scenario: Scenario) {
+    private func expectAgreement(_ scenario: DirectedScenario) {
         scenario.run(0, "SET {a}last v")
         #expect(scenario.rest() == [])
         scenario.pass(2000)

@@ -23,7 +23,7 @@ import Testing
             ["MULTI", "SADD # $", "SET {a}s 1", "HSET #2 $", "HINCRBYFLOAT #2 n 0.5", "SREM # m7", "EXEC"],
         ])
     func frames(commands: [String]) {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         let backlog = scenario.node(0).core.node.backlog
         let statesBefore = scenario.sum(\.statesJoined)
         for command in commands {
@@ -40,7 +40,7 @@ import Testing
 
     @Test("A state in short slices does not repeat the name in each")
     func state() throws {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         scenario.runAndDropLargeFrame(0, "SADD \(Self.name) \(Self.members) \(String(repeating: "x", count: 20_000))")
         #expect(scenario.rest() == [])
         #expect(scenario.run(1, "SCARD \(Self.name)") == .integer(601))

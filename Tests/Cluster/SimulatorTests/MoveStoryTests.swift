@@ -309,7 +309,7 @@
         }
 
         @Test("A node warns when another member's copies spreads it") func foreignCopies() {
-            let scenario = Scenario.mesh(3)
+            let scenario = DirectedScenario.mesh(3)
             let request = PeerRequest.place(PlacementOptions(copies: 1), replaceAfterMilliseconds: 0)
             scenario.node(2).stack.request(request, scenario.cluster.moment(2))
             scenario.pass(1500)
@@ -320,7 +320,7 @@
         }
 
         @Test("Nodes that leave together are emptied, also if the one that stays has the weight 0") func drains() {
-            let scenario = Scenario([[1, 2], [0, 2], [0, 1]]) {
+            let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]]) {
                 $0.copies = 3
                 $0.timing.planDelayMilliseconds = 200
             }
@@ -340,7 +340,7 @@
         }
 
         @Test("A node that restarts after A2.LEAVE still leaves") func leavesAfterRestart() {
-            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) {
+            let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]], .disks) {
                 $0.copies = 2
                 $0.durablePercent = 100
                 $0.timing.planDelayMilliseconds = 1000
@@ -358,7 +358,7 @@
         }
 
         @Test("A node that had no partitions to drain still leaves after a restart") func drainedLeavesAfterRestart() {
-            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) {
+            let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]], .disks) {
                 $0.copies = 2
                 $0.durablePercent = 100
                 $0.timing.planDelayMilliseconds = 1000

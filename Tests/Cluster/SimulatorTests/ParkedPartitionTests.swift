@@ -9,7 +9,7 @@ import Testing
 
 @Suite struct ParkedPartitionTests {
     @Test("Only the parked partition's frames wait, nothing settles, and no state is needed afterwards") func frames() {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]])
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]])
         scenario.pass(3000)
         scenario.run(0, "SET {b}source v")
         scenario.pass(100)
@@ -35,7 +35,7 @@ import Testing
     }
 
     @Test("A peer's large flush is merged over many turns, and the writes after it survive") func largeFlush() {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]])
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]])
         scenario.pass(3000)
         for key in 0..<100 { scenario.run(0, "SET key\(key) \(String(repeating: "v", count: 600))") }
         scenario.pass(3000)

@@ -110,7 +110,7 @@
 
         @Test("Linked nodes pack when the third has died, and it catches up", .longRunning)
         func overLinks() {
-            let scenario = Scenario.mesh(3)
+            let scenario = DirectedScenario.mesh(3)
             for node in 0..<2 { scenario.part(node, 2) }
             scenario.pass(11_000)
             for number in 0..<200 { scenario.run(number % 2, "SETBIT {a}c \(number) 1") }

@@ -9,7 +9,7 @@ import Testing
 @testable import A2Simulator
 
 @Suite struct PeerLibraryTests {
-    private let scenario = Scenario.mesh(2)
+    private let scenario = DirectedScenario.mesh(2)
 
     private func load(_ name: String, _ code: String = "") {
         let text = "#!lua name=\(name)\n\(code) server.register_function('\(name)', function() return 1 end)"

@@ -8,14 +8,14 @@ import Testing
 @testable import A2Simulator
 
 @Suite struct PeerReportTests {
-    private func peer(_ scenario: Scenario, _ index: Int, of observer: Int) throws -> ClusterReport.Peer {
+    private func peer(_ scenario: DirectedScenario, _ index: Int, of observer: Int) throws -> ClusterReport.Peer {
         let peers = scenario.report(observer).peers
         return try #require(peers.first { Int($0.node) == index + 1 })
     }
 
     @Test("Of a node that is gone no lag is known, but since when it is silent, and why there is no link")
     func dead() throws {
-        let scenario = Scenario.mesh(3)
+        let scenario = DirectedScenario.mesh(3)
         var peer = try peer(scenario, 2, of: 0)
         #expect(peer.lagMilliseconds != nil && peer.reason == nil)
         scenario.crash(2)
@@ -30,7 +30,7 @@ import Testing
 
     @Test("A frame that came by repair does not wait for its acknowledgement for ever")
     func acknowledgedByRepair() throws {
-        let scenario = Scenario.mesh(2, backlogBytes: 1 << 15)
+        let scenario = DirectedScenario.mesh(2, backlogBytes: 1 << 15)
         scenario.run(0, "SET {a}k 1")
         scenario.pass(500)
         // The peer asks for the partition, and holds the next frame until it has come.
@@ -44,7 +44,7 @@ import Testing
 
     @Test("Where A2.LINK keeps links down, both sides say so, until the links are up again")
     func keptDown() throws {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         scenario.node(0).stack.request(.link(node: 2, .down), scenario.cluster.moment(0))
         scenario.pass(5000)
         let here = try peer(scenario, 1, of: 0)

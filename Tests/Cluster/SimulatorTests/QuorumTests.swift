@@ -14,7 +14,7 @@
     @testable import A2Simulator
 
     /// A loop's steps for a quorum client.
-    extension Scenario {
+    extension DirectedScenario {
         func reach(_ goal: QuorumRequest.Goal, _ index: Int, _ key: String, writes: Bool) -> Bool {
             var outcome: Bool?
             let scope = QuorumScope(PartitionSet(Slots.partition(key)), writes: writes)
@@ -73,9 +73,10 @@
 
         static func linked(
             _ count: Int, copies: UInt8? = nil, without faults: ReplicatorFaults = [], seed: UInt64 = 7,
-            prepare: (Scenario) -> Void = { _ in }
-        ) -> Scenario {
-            let scenario = Scenario((0..<count).map { index in (0..<count).filter { $0 != index } }, seed: seed) {
+            prepare: (DirectedScenario) -> Void = { _ in }
+        ) -> DirectedScenario {
+            let scenario = DirectedScenario((0..<count).map { index in (0..<count).filter { $0 != index } }, seed: seed)
+            {
                 $0.faultsOfReplication = faults
                 $0.copies = copies
                 $0.timing.planDelayMilliseconds = 200
@@ -92,7 +93,7 @@
 
         @Test("A read fetches the write that its node has missed", arguments: [true, false])
         func readRepair(hasRule: Bool) {
-            let scenario = Scenario.linked(3, without: hasRule ? [] : .skipsReadRepair)
+            let scenario = DirectedScenario.linked(3, without: hasRule ? [] : .skipsReadRepair)
             scenario.part(0, 2)
             #expect(scenario.increment(0, Self.key) == true)
             #expect(scenario.read(2, Self.key) == (hasRule ? 1 : 0))
@@ -102,7 +103,7 @@
 
         @Test("A minority neither reads nor writes, and a write that it cannot replicate is not acknowledged")
         func minority() {
-            let scenario = Scenario.linked(3)
+            let scenario = DirectedScenario.linked(3)
             #expect(scenario.increment(0, Self.key) == true)
             for other in [1, 2] { scenario.part(0, other) }
             #expect(scenario.increment(0, Self.key) == nil && scenario.read(0, Self.key) == nil)
@@ -118,7 +119,8 @@
             "A node that has lost its data does not answer for the writes that it acknowledged",
             arguments: [true, false])
         func lostDisk(hasRule: Bool) {
-            let scenario = Scenario.linked(3, without: hasRule ? [] : [.votesWithoutReading, .ignoresEndedClaims])
+            let scenario = DirectedScenario.linked(
+                3, without: hasRule ? [] : [.votesWithoutReading, .ignoresEndedClaims])
             scenario.part(0, 2)
             #expect(scenario.increment(0, Self.key) == true)
             scenario.crash(1)
@@ -135,7 +137,7 @@
 
         @Test("An expel does not let the node that missed a write read alone", arguments: copyCounts)
         func expelledHolder(copies: UInt8?) throws {
-            let scenario = Scenario.linked(3, copies: copies)
+            let scenario = DirectedScenario.linked(3, copies: copies)
             let key = Self.key
             try #require(scenario.passes(60_000) { (0..<3).allSatisfy { scenario.phase($0, key) == .confirmed } })
             scenario.pass(1000)
@@ -156,7 +158,7 @@
 
         @Test("Two of four nodes can read after an expel, and can write once the other silent node is expelled too")
         func expelledOfFour() {
-            let scenario = Scenario.linked(4)
+            let scenario = DirectedScenario.linked(4)
             #expect(scenario.increment(0, Self.key) == true)
             for index in [0, 1] { scenario.crash(index) }
             scenario.node(2).stack.request(.expel(node: 1, isForced: false), scenario.cluster.moment(2))
@@ -172,7 +174,7 @@
             arguments: copyCounts)
         func missedExpel(copies: UInt8?) throws {
             // Every node holds this partition, also in a spread cluster.
-            let scenario = Scenario.linked(4, copies: copies)
+            let scenario = DirectedScenario.linked(4, copies: copies)
             let key = "{a2}n"
             try #require(scenario.passes(60_000) { (0..<4).allSatisfy { scenario.phase($0, key) == .confirmed } })
             scenario.pass(1000)
@@ -193,7 +195,7 @@
 
         @Test("A node whose plan still has one copy waits for the second, which already reads alone")
         func growingRegion() throws {
-            let scenario = Scenario([[], [0]], seed: 7) {
+            let scenario = DirectedScenario([[], [0]], seed: 7) {
                 $0.copies = 2
                 $0.timing.planDelayMilliseconds = 600_000
             }
@@ -223,7 +225,7 @@
         static func playRandomly(copies: UInt8?, seed: UInt64) -> (failures: [String], readCount: Int, writeCount: Int)
         {
             var random = SeededRandom(seed: seed)
-            let scenario = Scenario.linked(5, copies: copies, seed: seed)
+            let scenario = DirectedScenario.linked(5, copies: copies, seed: seed)
             let keys = (0..<4).map { "k\($0)" }
             var acknowledged = keys.map { _ in 0 }
             var attempted = keys.map { _ in 0 }

@@ -61,7 +61,7 @@ final class QuotaWorld {
         var changeCount: UInt64 = 0
     }
 
-    let scenario: Scenario
+    let scenario: DirectedScenario
     private(set) var quotas: [Quota] = []
     private(set) var violations: [String] = []
     private var waiting: [Request] = []
@@ -73,7 +73,7 @@ final class QuotaWorld {
         nodes: Int, seed: UInt64 = 7, faults: QuotaFaults = [], adjust: (inout ClusterPlan) -> Void = { _ in },
         prepare: (Cluster) -> Void = { _ in }
     ) {
-        scenario = Scenario([], backlogBytes: 1 << 20, .disks, seed: seed) { plan in
+        scenario = DirectedScenario([], backlogBytes: 1 << 20, .disks, seed: seed) { plan in
             plan.nodes = nodes
             plan.hasQuotas = true
             plan.faultsOfQuotas = faults

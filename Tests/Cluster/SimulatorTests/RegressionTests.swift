@@ -116,7 +116,7 @@ import A2NodeState
 
         @Test("A frame that replaces a collection, known only from a state, has one record of its lifetime marks")
         func replacedMarks() throws {
-            let scenario = Scenario([[1, 2], [0, 2], [0, 1]]) { plan in
+            let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]]) { plan in
                 plan.slowPipesPercent = 100
                 plan.outputBytesMax = 300
                 plan.stateMessageBytesMax = 256
@@ -140,7 +140,7 @@ import A2NodeState
 
         @Test("Nodes agree after a backup is restored that holds a write which all of them had lost")
         func backupBelowFence() {
-            let scenario = Scenario([[1], [0]], .disks) { $0.walkMilliseconds = 1 << 40 }
+            let scenario = DirectedScenario([[1], [0]], .disks) { $0.walkMilliseconds = 1 << 40 }
             let cluster = scenario.cluster
             func backUp(_ node: Int) -> ClusterDisk? {
                 scenario.pass(8000)
@@ -168,7 +168,7 @@ import A2NodeState
 
         @Test("A replay brings back no expired value that a lone node had freed", arguments: [true, false])
         func freedValue(hasFix: Bool) {
-            let scenario = Scenario([[]], .disks) { if !hasFix { $0.mergeFaults = .replaysFreedValues } }
+            let scenario = DirectedScenario([[]], .disks) { if !hasFix { $0.mergeFaults = .replaysFreedValues } }
             for command in ["SADD {a}k old", "PEXPIRE {a}k 50"] { scenario.runUntilTaken(0, command) }
             scenario.pass(1000)
             scenario.cluster.maintain(0, scenario.node(0), Slots.partition("{a}"))
@@ -180,7 +180,7 @@ import A2NodeState
 
         @Test("A replayed DEL holds although its replica id began during the snapshot", arguments: [true, false])
         func newReplicaDuringSnapshot(hasFix: Bool) throws {
-            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) { plan in
+            let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]], .disks) { plan in
                 // No snapshot but the one below.
                 plan.walkMilliseconds = 1 << 40
                 if !hasFix { plan.mergeFaults = .dropsSnapshotDependencies }

@@ -13,7 +13,7 @@ import Testing
 @Suite struct ReplicationScenarioTests {
     @Test("Two nodes that dial each other send everything once")
     func once() {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         for round in 0..<40 { scenario.run(round % 2, "INCR {a}x") }
         scenario.pass(1000)
         #expect(scenario.shown("{a}x") == ["'40'"])
@@ -27,7 +27,7 @@ import Testing
 
     @Test("Writes made while a link is down arrive when it is up, from where it broke")
     func down() {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         for round in 0..<5 {
             scenario.part(0, 1)
             scenario.breakConnections()
@@ -46,7 +46,7 @@ import Testing
 
     @Test("A peer that has fallen out of the backlog repairs from state, deletions included")
     func overrun() {
-        let scenario = Scenario.mesh(2, backlogBytes: 1 << 15)
+        let scenario = DirectedScenario.mesh(2, backlogBytes: 1 << 15)
         for key in 0..<20 { scenario.run(0, "SET {a}k\(key) v") }
         scenario.pass(500)
         scenario.part(0, 1)
@@ -63,7 +63,7 @@ import Testing
     @Test("A counter that peers have folded begins a new run after a crash that has lost the cut", arguments: [2, 3])
     func cutLost(size: Int) {
         for milliseconds in stride(from: Int64(0), through: 2400, by: 100) {
-            let scenario = Scenario.mesh(size, .disks)
+            let scenario = DirectedScenario.mesh(size, .disks)
             scenario.run(0, "INCRBY {a}x 5")
             scenario.run(1, "INCRBY {a}x 100")
             scenario.pass(milliseconds)
@@ -79,7 +79,7 @@ import Testing
     @Test("A node that restarts with a clock set back writes nothing before what it had promised", arguments: [2, 3])
     func setBack(size: Int) {
         for profile in [ClusterPlan.Profile.calm, .disks] {
-            let scenario = Scenario.mesh(size, profile)
+            let scenario = DirectedScenario.mesh(size, profile)
             scenario.run(0, "INCRBY {a}x 5")
             scenario.pass(2000)
             scenario.crash(0)
@@ -98,7 +98,7 @@ import Testing
 
     @Test("DEL and then SET while a peer lags keeps the new value", arguments: [2, 3])
     func deleteThenSet(count: Int) {
-        let scenario = Scenario.mesh(count)
+        let scenario = DirectedScenario.mesh(count)
         scenario.run(0, "SET {a}c old PX 60000")
         scenario.pass(300)
         scenario.part(0, 1)
@@ -113,7 +113,7 @@ import Testing
 
     @Test("DEL, expiry and a new key while a peer lags")
     func expireAndReturn() {
-        let scenario = Scenario.mesh(3)
+        let scenario = DirectedScenario.mesh(3)
         scenario.run(0, "INCRBY {a}c 5")
         scenario.run(0, "PEXPIRE {a}c 400")
         scenario.pass(200)
@@ -131,7 +131,7 @@ import Testing
 
     @Test("A TTL shortened, extended and taken away at once: the key stays for good")
     func deadlines() {
-        let scenario = Scenario.mesh(3)
+        let scenario = DirectedScenario.mesh(3)
         scenario.run(0, "SET {a}c v PX 100000")
         scenario.pass(300)
         for (left, right) in [(0, 1), (0, 2), (1, 2)] { scenario.part(left, right) }
@@ -145,7 +145,7 @@ import Testing
 
     @Test("A TTL shortened by the one who set it is short everywhere")
     func shortened() {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         scenario.run(0, "SET {a}c v PX 100000")
         scenario.pass(300)
         scenario.run(0, "PEXPIRE {a}c 1000")
@@ -156,7 +156,7 @@ import Testing
 
     @Test("A clock minutes ahead takes no writes, and loses none once it is right")
     func skewed() {
-        let scenario = Scenario.mesh(3, .skewed)
+        let scenario = DirectedScenario.mesh(3, .skewed)
         scenario.run(1, "INCRBY {a}x 5")
         scenario.pass(300)
         scenario.cluster.slots[1].clock.skewMilliseconds += 5 * 60_000
@@ -176,7 +176,7 @@ import Testing
 
     @Test("A node that comes back empty recovers all, its own past included, and applies nothing twice")
     func restart() {
-        let scenario = Scenario.mesh(3)
+        let scenario = DirectedScenario.mesh(3)
         for round in 0..<9 { scenario.run(round % 3, "INCR {a}x") }
         scenario.pass(500)
         for _ in 0..<2 {
@@ -194,7 +194,7 @@ import Testing
 
     @Test("A node that comes back while a peer is away continues under a spare replica id")
     func spareReplica() {
-        let scenario = Scenario.mesh(3)
+        let scenario = DirectedScenario.mesh(3)
         for round in 0..<6 { scenario.run(round % 3, "INCR {a}x") }
         scenario.pass(500)
         scenario.crash(1)
@@ -211,7 +211,7 @@ import Testing
 
     @Test("A peer that is not there at first is found by its name later, and the seed dials the joiner")
     func joiner() {
-        let scenario = Scenario([[1, 2]])
+        let scenario = DirectedScenario([[1, 2]])
         scenario.pass(6000)
         scenario.cluster.start(1, seeds: [])
         scenario.runUntilTaken(0, "INCR {a}x")
@@ -230,7 +230,7 @@ import Testing
 
     @Test("After days apart both sides' writes are there")
     func days() {
-        let scenario = Scenario.mesh(3)
+        let scenario = DirectedScenario.mesh(3)
         scenario.run(0, "SET {a}c before")
         scenario.pass(300)
         for other in 1...2 { scenario.part(0, other) }
@@ -251,7 +251,7 @@ import Testing
 
     @Test("Acknowledgements are used, and data is compared without being asked")
     func acknowledgements() {
-        let scenario = Scenario.mesh(3)
+        let scenario = DirectedScenario.mesh(3)
         scenario.part(0, 2)
         scenario.run(0, "SET {a}c v")
         scenario.pass(300)
@@ -268,7 +268,7 @@ import Testing
 
     @Test("A node with a log leaves while distant members keep writing")
     func leavingUnderLoad() {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks)
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]], .disks)
         for (other, delay) in [(0, Int64(20)), (1, 60)] {
             scenario.cluster.delays[2][other] = delay
             scenario.cluster.delays[other][2] = delay
@@ -288,7 +288,7 @@ import Testing
 
     @Test("A node that leaves just after an expel passes on the writes that only it has of the expelled node")
     func leavingAfterExpel() {
-        let scenario = Scenario.mesh(3)
+        let scenario = DirectedScenario.mesh(3)
         scenario.part(0, 1)
         scenario.run(0, "INCR {a}x")
         #expect((0..<500).contains { _ in scenario.run(2, "EXISTS {a}x") == .integer(1) })
@@ -303,7 +303,7 @@ import Testing
 
     @Test("A node that leaves hands over what it wrote, and is not waited for any more")
     func leaving() {
-        let scenario = Scenario.mesh(3)
+        let scenario = DirectedScenario.mesh(3)
         scenario.run(2, "INCR {a}x")
         for _ in 0..<5 { scenario.run(2, "INCR {a}x", later: 0) }
         let leaver = scenario.node(2)

@@ -12,8 +12,8 @@ import Testing
     private static let bytesPerMillisecond = 50
 
     /// Two nodes whose connections carry 50 KB a second from here on.
-    private func slowPair() -> Scenario {
-        let scenario = Scenario.mesh(2)
+    private func slowPair() -> DirectedScenario {
+        let scenario = DirectedScenario.mesh(2)
         for number in scenario.cluster.openConnections {
             for end in 0...1 {
                 scenario.cluster.connections[number].pipes[end].bytesPerMillisecond = Self.bytesPerMillisecond
@@ -25,7 +25,7 @@ import Testing
     }
 
     /// Passes time until both nodes say that a value is so long; how long that took.
-    private func millisecondsUntil(_ key: String, has length: Int, _ scenario: Scenario) -> Int64 {
+    private func millisecondsUntil(_ key: String, has length: Int, _ scenario: DirectedScenario) -> Int64 {
         let start = scenario.cluster.now
         while scenario.cluster.now - start < 60_000 {
             let lengths = (0..<2).map { scenario.run($0, "STRLEN \(key)", later: 10) }
@@ -95,7 +95,7 @@ import Testing
         #expect(node.lines.contains { $0.text.hasPrefix("this node is stopping before node 2") })
     }
 
-    private func millisecondsToHandOver(_ scenario: Scenario) -> Int64 {
+    private func millisecondsToHandOver(_ scenario: DirectedScenario) -> Int64 {
         let cluster = scenario.cluster
         let start = scenario.cluster.now
         scenario.node(0).stack.request(.handOver, cluster.moment(0))

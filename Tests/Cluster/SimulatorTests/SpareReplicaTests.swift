@@ -11,8 +11,8 @@
     @testable import A2Simulator
 
     @Suite(.longRunning) struct SpareReplicaTests {
-        private func trio(without rule: ReplicatorFaults = []) -> Scenario {
-            let scenario = Scenario([]) {
+        private func trio(without rule: ReplicatorFaults = []) -> DirectedScenario {
+            let scenario = DirectedScenario([]) {
                 $0 = ClusterPlan(.disks, nodes: 3)
                 $0.faultsOfReplication = rule
                 $0.timing.recoveryMilliseconds = 1000
@@ -28,7 +28,7 @@
 
         /// Returns the id under which the node accepts writes again.
         @discardableResult
-        private func crash(_ index: Int, losesDisk: Bool, _ scenario: Scenario) -> Replica {
+        private func crash(_ index: Int, losesDisk: Bool, _ scenario: DirectedScenario) -> Replica {
             scenario.cluster.end(index, scenario.node(index), isSilent: false)
             if losesDisk { scenario.cluster.wipe(index) }
             scenario.cluster.start(index, seeds: (0..<3).filter { $0 != index })
@@ -36,7 +36,7 @@
             return scenario.node(index).replica
         }
 
-        private func sharedSpares(_ scenario: Scenario) -> Set<Replica> {
+        private func sharedSpares(_ scenario: DirectedScenario) -> Set<Replica> {
             Set(scenario.node(0).network.spares).intersection(scenario.node(1).network.spares)
         }
 

@@ -9,7 +9,7 @@ import Testing
 
 @Suite struct StreamAndScriptTests {
     @Test("The table of conflicts holds", arguments: [2, 3]) func conflicts(nodes: Int) {
-        let scenario = Scenario.mesh(nodes)
+        let scenario = DirectedScenario.mesh(nodes)
         let failures = GroupOrLibraryConflict.failures(nodes: nodes) { node, command in
             scenario.pass(1)
             return scenario.call(node, command)?.leaves ?? []
@@ -22,7 +22,7 @@ import Testing
 
     /// The node takes every tenth draft back, and stops where state, digest or memory differ from before.
     @Test("Scripts over all types can be rolled back, and their regions converge") func undo() {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         let calls = [
             "'incr',k", "'rpush',k,'a'", "'lpop',k", "'hset',k,'f',1", "'del',k", "'rename',k,'{t}0'", "'zadd',k,1,'m'",
             "'xadd',k,'maxlen',3,'*','f','v'", "'xadd',k,'*','f','v'", "'xgroup','create',k,'g',0,'mkstream'",
@@ -45,7 +45,7 @@ import Testing
     }
 
     @Test("An ordered reader waits for a region that may still add an earlier entry") func ordered() {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         scenario.part(0, 1)
         scenario.run(1, "XADD s * f early")
         scenario.run(0, "XADD s * f late", later: 50)
@@ -58,7 +58,7 @@ import Testing
     }
 
     @Test("A group that is made again owes nothing to a region that still read the old one") func madeAgain() {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         for line in ["XADD s 1 f v", "XGROUP CREATE s g 0"] { scenario.run(0, line) }
         scenario.pass(200)
         scenario.part(0, 1)
@@ -69,7 +69,7 @@ import Testing
     }
 
     @Test("A pending entry that has not arrived is not taken for deleted") func deliveryAheadOfEntry() {
-        let scenario = Scenario.mesh(3)
+        let scenario = DirectedScenario.mesh(3)
         scenario.run(0, "XGROUP CREATE s g 0 MKSTREAM")
         scenario.pass(200)
         scenario.part(0, 2)

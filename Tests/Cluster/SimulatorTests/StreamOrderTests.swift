@@ -8,15 +8,15 @@ import Testing
 @Suite struct StreamOrderTests {
     private static let delay: Int64 = 20
 
-    private func mesh() -> Scenario {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]], backlogBytes: 1 << 18)
+    private func mesh() -> DirectedScenario {
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]], backlogBytes: 1 << 18)
         scenario.cluster.delays = scenario.cluster.delays.map { $0.map { _ in Self.delay } }
         scenario.pass(3000)
         return scenario
     }
 
     /// Reads on from `last`, and returns the values of the entries, which have one field each.
-    private func read(_ scenario: Scenario, _ node: Int, after last: inout String) -> [String] {
+    private func read(_ scenario: DirectedScenario, _ node: Int, after last: inout String) -> [String] {
         let words = Array(scenario.run(node, "XREAD STREAMS s \(last)", later: 0).leaves.dropFirst())
         if words.count >= 3 { last = words[words.count - 3] }
         return stride(from: 2, to: words.count, by: 3).map { words[$0] }

@@ -15,7 +15,7 @@ import Testing
         "A consumer gets every entry that reached a disk",
         arguments: Search.seeds(count: 1))
     func noneIsLost(seed: UInt64) {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks, seed: seed) {
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]], .disks, seed: seed) {
             $0.faults = [(.crash, 2), (.restart, 1), (.cut, 2), (.isolate, 2), (.step, 1), (.reset, 1)]
             $0.skewMilliseconds = 800
             $0.driftMax = 500
@@ -54,7 +54,7 @@ import Testing
     private static let claim = "XAUTOCLAIM {a}q g c 1000 0"
 
     /// Returns the jobs that were done.
-    private func work(_ scenario: Scenario, _ index: Int, _ command: String, dies: Bool = false) -> [String] {
+    private func work(_ scenario: DirectedScenario, _ index: Int, _ command: String, dies: Bool = false) -> [String] {
         let words = scenario.run(index, command, later: 0).leaves
         return words.indices.filter { !dies && words[$0].hasPrefix("job") }.map {
             scenario.run(index, "XACK {a}q g \(words[$0 - 2])", later: 0)

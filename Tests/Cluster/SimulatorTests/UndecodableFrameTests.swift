@@ -12,7 +12,7 @@ import Testing
 @Suite(.longRunning) struct UndecodableFrameTests {
     /// The simulator stops at the first error in a log, so poison.py tests the state transfer that follows.
     @Test("The receiver reports the frame") func report() {
-        let scenario = Scenario.mesh(2)
+        let scenario = DirectedScenario.mesh(2)
         scenario.node(0).core.executor.context.pointee.records.append(0xFF as UInt8)
         scenario.run(0, "SET {a}c spoiled")
         scenario.run(0, "SET {a}d later")

@@ -52,7 +52,7 @@
         }
 
         private func visitsPerJob(seed: UInt64, _ profile: ClusterPlan.Profile) -> Int {
-            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], backlogBytes: 1 << 20, profile, seed: seed)
+            let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]], backlogBytes: 1 << 20, profile, seed: seed)
             // A scan visits a block of the tiny layout for every four cells, so both runs use the layout of a real node.
             for node in 0..<3 {
                 scenario.node(node).core.partition(Slots.partition("{a}")).pointee.setPacking(.standard)

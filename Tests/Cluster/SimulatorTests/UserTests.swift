@@ -6,7 +6,7 @@ import Testing
 
 @Suite struct UserTests {
     @Test("Revocation wins, also once the edits are stable", arguments: [2, 3]) func conflicts(nodes: Int) {
-        let scenario = Scenario.mesh(nodes)
+        let scenario = DirectedScenario.mesh(nodes)
         let failures = UserConflicts.failures(nodes: nodes) { node, command in
             scenario.pass(1)
             return scenario.call(node, command)?.leaves ?? []

@@ -6,7 +6,7 @@ import Testing
 @testable import A2CRDT
 
 struct Schedule {
-    var cluster: Cluster
+    var cluster: CRDTCluster
     var random: SeededRandom
     let skew: [Int64]
     let speed: [Int]
@@ -33,7 +33,7 @@ struct Schedule {
     }
 
     init(seed: UInt64, members: Int = 3, faults: ClusterFaults = ClusterFaults()) {
-        cluster = Cluster(members, faults: faults)
+        cluster = CRDTCluster(members, faults: faults)
         var random = SeededRandom(seed: seed)
         skew = (0..<members).map { _ in Int64(random.below(11)) - 5 }
         speed = (0..<members * (members + 1)).map { _ in [15, 60, 100][random.below(3)] }

@@ -7,15 +7,15 @@ import Testing
 @Suite struct FoldingTests {
     static let sizes = [2, 3]
 
-    func cluster(_ size: Int, _ setup: (inout Cluster) -> Void = { _ in }) -> Cluster {
-        var cluster = Cluster(size)
+    func cluster(_ size: Int, _ setup: (inout CRDTCluster) -> Void = { _ in }) -> CRDTCluster {
+        var cluster = CRDTCluster(size)
         setup(&cluster)
         cluster.synchronize()
         return cluster
     }
 
     /// Every node shows `expected`, before and after settling.
-    func expect(_ cluster: Cluster, _ key: String, _ expected: String, line: Int = #line) {
+    func expect(_ cluster: CRDTCluster, _ key: String, _ expected: String, line: Int = #line) {
         var cluster = cluster
         cluster.synchronize()
         let location = SourceLocation(fileID: #fileID, filePath: #filePath, line: line, column: 1)

@@ -9,13 +9,13 @@ struct Rule: Sendable, CustomTestStringConvertible {
     let without: ClusterFaults
     let nodes: Int
     let expected: String
-    let scenario: @Sendable (inout Cluster) -> Void
+    let scenario: @Sendable (inout CRDTCluster) -> Void
 
     var testDescription: String { name }
 
     /// The distinct values and deadlines that the nodes show for "k".
     func outcome(_ faults: ClusterFaults) -> Set<String> {
-        var cluster = Cluster(nodes, faults: faults)
+        var cluster = CRDTCluster(nodes, faults: faults)
         scenario(&cluster)
         cluster.synchronize()
         return Set(cluster.views("k"))
@@ -31,7 +31,7 @@ struct Rule: Sendable, CustomTestStringConvertible {
 
     @Test("Increments that a clear covers stay away, whichever of the two comes first")
     func clearedIncrements() {
-        var cluster = Cluster(4)
+        var cluster = CRDTCluster(4)
         cluster.write(0, "k", .increment(2))
         cluster.write(0, "k", .set(bytes(""), .at(cluster.now + 1)))
         while cluster.deliver(from: 0, to: 1) {}
@@ -48,7 +48,7 @@ struct Rule: Sendable, CustomTestStringConvertible {
 
     @Test("A value that two nodes write ends with its key, however far their stamps lead", arguments: [0, 3000])
     func leadingStamps(leadMilliseconds: Int64) {
-        var cluster = Cluster(2)
+        var cluster = CRDTCluster(2)
         let lead = UInt64(cluster.now + leadMilliseconds - Stamp.epochMilliseconds) << Stamp.counterBits
         for node in cluster.nodes.indices {
             cluster.nodes[node].clock.observe(Stamp(tick: lead, replica: cluster.nodes[node].replica))

@@ -63,7 +63,7 @@ private final class Member {
     }
 }
 
-private struct Cluster {
+private struct PartitionCluster {
     let members: [Member]
 
     init(count: Int, _ way: Way) {
@@ -146,7 +146,7 @@ extension Partition {
     private func difference(seed: UInt64, _ settles: Bool, _ counts: inout Counts) -> String? {
         var choice = Schedule(random: SeededRandom(seed: seed))
         let memberCount = 2 + choice.random.below(3)
-        let clusters = Way.allCases.map { Cluster(count: memberCount, $0) }
+        let clusters = Way.allCases.map { PartitionCluster(count: memberCount, $0) }
         let names = (0..<3).map { Array("k\($0)".utf8) }
         var now = PartitionBench.start
         for step in 0..<160 {
@@ -217,7 +217,7 @@ extension Partition {
         return "records \(left.records) in place, \(right.records) \(members[1].way)"
     }
 
-    private func compare(_ clusters: [Cluster], names: [[UInt8]], now: Int64, exactly: Bool) -> String? {
+    private func compare(_ clusters: [PartitionCluster], names: [[UInt8]], now: Int64, exactly: Bool) -> String? {
         for (index, (left, right)) in zip(clusters[0].members, clusters[1].members).enumerated() {
             if left.partition.pointee.versions != right.partition.pointee.versions { return "versions of \(index)" }
             for name in names {

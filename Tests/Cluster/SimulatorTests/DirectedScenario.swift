@@ -10,7 +10,7 @@ import Testing
 
 @testable import A2Simulator
 
-struct Scenario {
+struct DirectedScenario {
     let cluster: Cluster
 
     /// `seeds`: the configured peers of each node; nodes without an entry are started later.
@@ -32,8 +32,8 @@ struct Scenario {
     /// All know of all, and take writes.
     static func mesh(
         _ count: Int, backlogBytes: Int = 1 << 16, _ profile: ClusterPlan.Profile = .calm
-    ) -> Scenario {
-        let scenario = Scenario(
+    ) -> DirectedScenario {
+        let scenario = DirectedScenario(
             (0..<count).map { index in (0..<count).filter { $0 != index } }, backlogBytes: backlogBytes, profile)
         scenario.pass(1500)
         return scenario

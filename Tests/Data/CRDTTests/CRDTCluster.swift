@@ -238,7 +238,7 @@ func testKey(_ name: String) -> DatabaseKey {
 }
 
 /// Members, plus an observer that never settles, and every frame ever written.
-struct Cluster {
+struct CRDTCluster {
     var nodes: [TestNode]
     var frames: [[TestFrame]]
     var now: Int64 = 1_750_000_000_000
