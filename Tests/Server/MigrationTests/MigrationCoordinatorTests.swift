@@ -1,6 +1,5 @@
 /// `MigrationCoordinator` against a model of both sides, with a fault at every step. `SwitchTests` has whole nodes.
 import A2NodeState
-import A2Strong
 import Testing
 
 @Suite struct MigrationCoordinatorTests {

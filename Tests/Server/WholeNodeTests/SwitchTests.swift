@@ -1,9 +1,9 @@
 /// The switch from Redis and back, under clients and crashes.
 import A2Migration
+import A2NodeState
 import A2RESP
 import A2RESPClient
 import A2Simulator
-import A2Strong
 import A2TestSupport
 import Testing
 

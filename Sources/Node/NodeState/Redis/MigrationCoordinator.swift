@@ -8,7 +8,6 @@
 /// a keyspace's log by whichever node owns it, and its abort is one entry. Here the other side is a foreign server, which
 /// one node closes and has to open again.
 import A2Base
-import A2NodeState
 
 public struct MigrationCoordinator {
     public enum Action: Equatable {
