@@ -114,7 +114,7 @@ let modules: [Module] = [
     .tests("Tools/ManualTests", uses: ["Manual", "TestSupport"]),
     .tests(
         "EndToEndTests", uses: ["Manual", "Simulator", "TestSupport"],
-        excludes: ["IntendedDifferences.md", "Scripts", "Shims"], isInShortSuite: false),
+        excludes: ["Scripts", "Shims"], isInShortSuite: false),
     .tests("SmokeTests", uses: ["TestSupport"]),
     .tests("TidyTests", uses: ["Commands"]),
 ]

@@ -181,8 +181,7 @@ extension EndToEnd {
 
         @Test("IntendedDifferences.md says what the table says")
         func intendedDifferencesPage() throws {
-            let page = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-                .appendingPathComponent("IntendedDifferences.md")
+            let page = URL(fileURLWithPath: helper("../../Sources/IntendedDifferences.md"))
             if TestEnvironment.variable("A2_REWRITE") != nil {
                 try IntendedDifference.page.write(to: page, atomically: true, encoding: .utf8)
             }

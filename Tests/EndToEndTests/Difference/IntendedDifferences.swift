@@ -254,7 +254,7 @@ struct IntendedDifference: Sendable {
         var lines = [
             "# Intended differences from Redis", "",
             "Where the differential test allows a2 to differ from Redis, and why. Generated from",
-            "`Difference/IntendedDifferences.swift` by `A2_REWRITE=1 .ci/full --filter RandomCommands`;",
+            "`Tests/EndToEndTests/Difference/IntendedDifferences.swift` by `A2_REWRITE=1 .ci/full --filter RandomCommands`;",
             "everything else is compared byte for byte.", "", "| commands | difference | reason |", "|---|---|---|",
         ]
         lines += all.map { "| \($0.commands) | \($0.difference) | \($0.reason) |" }

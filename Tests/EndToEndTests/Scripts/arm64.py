@@ -1,6 +1,6 @@
 """An emulated arm64 node beside nodes of this machine: arm64.py BINARY NAME.
 
-A2_ARM64_BINARY is the script that Tests/Packaging/build-arm64 writes."""
+A2_ARM64_BINARY is the script that .ci/build-arm64 writes."""
 from forwarding import *
 
 ARM64 = [os.path.abspath(os.environ.pop("A2_ARM64_BINARY"))]

@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -B
-"""Measures a2 against Valkey, Redis and etcd, and prints Tests/Figures.md.
+"""Measures a2 against Valkey, Redis and etcd, and prints Sources/Tools/Benchmarks/Figures.md.
 
-    Tests/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table deployed|cpu|memory|strong|spread|tier|search] [--only TEXT] [--rounds N]
+    Sources/Tools/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table deployed|cpu|memory|strong|spread|tier|search] [--only TEXT] [--rounds N]
 
 Needs a release build, redis-py, redis-benchmark, etcd and kvrocks in PATH, 8 GB of memory and an idle Linux machine. Takes about fifteen
 minutes on two cores.
@@ -9,7 +9,7 @@ minutes on two cores.
 import argparse, concurrent.futures, contextlib, ctypes, itertools, os, pathlib, random, re, select, socket, statistics
 import struct, subprocess, sys, tempfile, textwrap, threading, time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "EndToEndTests/Scripts"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "Tests/EndToEndTests/Scripts"))
 from nodes import Cluster, Process, free_port, stall_disk, until
 
 PIPELINE, CONNECTIONS, REQUESTS = 16, 50, 160_000
@@ -854,7 +854,7 @@ def print_page():
     print_text(f"""a2 {a2} against Valkey {valkey}, Redis {redis} and etcd {etcd}, in one run on an idle machine with
         {os.cpu_count()} cores ({processor}) and Linux {os.uname().release.split("-")[0]}. Clients and servers share the
         cores. Ratios differ by up to a fifth between runs. This command measures again, and writes this page:""")
-    print("```sh\nTests/Benchmarks/figures.py .build/release/a2 PATH/valkey-server PATH/redis-server --embeddings MODEL.f32 --coverage .build/coverage/summary.md > Tests/Figures.md\n```\n")
+    print("```sh\nSources/Tools/Benchmarks/figures.py .build/release/a2 PATH/valkey-server PATH/redis-server --embeddings MODEL.f32 --coverage .build/coverage/summary.md > Sources/Tools/Benchmarks/Figures.md\n```\n")
     for title, print_table in TABLES.values():
         print(f"## {title}\n")
         print_table()

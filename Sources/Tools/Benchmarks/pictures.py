@@ -1,8 +1,8 @@
 #!/usr/bin/python3 -B
 """Draws the two pictures of the README.
 
-    Tests/Benchmarks/pictures.py console A2 > man/console.svg     runs a2 demo in tmux, and copies its screen
-    Tests/Benchmarks/pictures.py deployed > man/deployed.svg      charts the first table of Tests/Figures.md
+    Sources/Tools/Benchmarks/pictures.py console A2 > man/console.svg     runs a2 demo in tmux, and copies its screen
+    Sources/Tools/Benchmarks/pictures.py deployed > man/deployed.svg      charts the first table of Sources/Tools/Benchmarks/Figures.md
 """
 import html, os, pathlib, re, subprocess, sys, tempfile, time
 
@@ -97,7 +97,7 @@ def console(a2):
 
 
 def deployed():
-    page = (pathlib.Path(__file__).resolve().parents[1] / "Figures.md").read_text()
+    page = (pathlib.Path(__file__).resolve().parent / "Figures.md").read_text()
     rows = re.findall(r"^\| (.+) \| (\d+) \| \S+ \| \S+ \| (\S+) \|$", page.split("\n## ")[1], re.M)
     names, pipelines = (list(dict.fromkeys(row[column] for row in rows)) for column in (0, 1))
     unit = round(215 / max(1, *(float(row[2]) for row in rows)))
