@@ -37,13 +37,13 @@
         }
 
         private func sharedSpares(_ scenario: DirectedScenario) -> Set<Replica> {
-            Set(scenario.node(0).network.spares).intersection(scenario.node(1).network.spares)
+            Set(scenario.node(0).network.spares.ids).intersection(scenario.node(1).network.spares.ids)
         }
 
         @Test("The members divide the whole pool") func division() {
             let scenario = trio()
             #expect(
-                (0..<3).map(scenario.node).flatMap { $0.network.spares + [$0.replica] }.filter(\.isPooled).sorted()
+                (0..<3).map(scenario.node).flatMap { $0.network.spares.ids + [$0.replica] }.filter(\.isPooled).sorted()
                     == Replica.pool)
         }
 

@@ -200,13 +200,13 @@ extension PeerNetwork {
         for entry in members.present where !peers.members.contains(where: { $0.node == entry.node }) {
             let node = entry.node
             peers.members.append(
-                ClusterMember(node: node, region: entry.region, isOverdue: overdueNodes.contains(node)))
+                ClusterMember(node: node, region: entry.region, isOverdue: plan.overdueNodes.contains(node)))
             if policies.isDown(node) { peers.down.append(node) }
             if policies.isBlocked(node) { peers.blocked.append(node) }
             peers.delayMilliseconds[node] = policies.delayMilliseconds(node)
         }
         peers.helpers = tunnels.helpers
-        peers.votingRight = votingRight
+        peers.votingRight = voting.right
         peers.revokedLinks = directLinks.ended
         for (link, credentials) in directLinks.credentials where settings.trust.verdict(on: credentials) != .admitted {
             peers.revokedLinks.insert(link)
@@ -222,7 +222,7 @@ extension PeerNetwork {
         greeting.purpose = purpose
         greeting.helper = link.helper
         greeting.destination = destination
-        greeting.protocolVersion = formatLevel.peerProtocol
+        greeting.protocolVersion = format.level.peerProtocol
         if links.contains(where: { $0.isEstablished && $0.peer?.node == receiver && $0.runs != nil }) {
             greeting.run = runs.id
         }

@@ -8,6 +8,13 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
+/// The level at which this node writes. Only `FormatLevelKeeper` can change it, and it persists each change.
+final class AdoptedFormat {
+    fileprivate(set) var level: FormatLevel
+
+    init(_ level: FormatLevel) { self.level = level }
+}
+
 final class FormatLevelKeeper: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = []
@@ -15,7 +22,7 @@ final class FormatLevelKeeper: PeerProtocol {
 
     init(_ network: PeerNetwork) {
         self.network = network
-        node.backlog.formatLevel = network.formatLevel
+        node.backlog.formatLevel = network.format.level
     }
 
     func handle(_ event: PeerEvent, _ now: Moment) {
@@ -33,12 +40,12 @@ final class FormatLevelKeeper: PeerProtocol {
 
     /// A2.UPGRADE. The command has checked the members already, but by a report that may be out of date.
     func raise(to level: FormatLevel) {
-        guard network.formation.isMember, level > network.formatLevel else { return }
+        guard network.formation.isMember, level > network.format.level else { return }
         review()
         if let entry = network.members.present.first(where: { $0.formats.readable < level }) {
             return log(
                 .warning,
-                "the format level stays at \(network.formatLevel), because \(entry.label) does not read level \(level): "
+                "the format level stays at \(network.format.level), because \(entry.label) does not read level \(level): "
                     + "upgrade it, then run 'a2 cluster upgrade' again")
         }
         if outdatedLinks(at: level).isEmpty { announce(level) }
@@ -46,11 +53,11 @@ final class FormatLevelKeeper: PeerProtocol {
 
     private func review() {
         guard reviewedTableVersion != network.members.version else { return }
-        announce(max(network.formatLevel, network.members.entries.formatLevel))
+        announce(max(network.format.level, network.members.entries.formatLevel))
     }
 
     private func announce(_ level: FormatLevel) {
-        if level > network.formatLevel {
+        if level > network.format.level {
             log(.notice, "the cluster's format level is now \(level): older releases cannot run this node any more")
         }
         adopt(level)
@@ -61,8 +68,8 @@ final class FormatLevelKeeper: PeerProtocol {
     }
 
     private func adopt(_ level: FormatLevel) {
-        guard level != network.formatLevel else { return }
-        network.formatLevel = level
+        guard level != network.format.level else { return }
+        network.format.level = level
         // An older binary may have returned or joined while another member raised the level. Its next handshake says so.
         for link in outdatedLinks(at: level) { network.close(link) }
         network.actions.append(.writeFormatLevel(level))

@@ -18,7 +18,6 @@ extension PeerNetwork {
         // A2.LEAVE has handed over all writes, so the node may drop its data. The last member has no peer to rejoin.
         if own?.status == .left, own?.shares.isOff == true, !members.present.isEmpty { phase = .departed(id) }
         formation = ClusterFormation(phase, settings, ticket: formation.ticket)
-        spares = recovered.cluster.spares
         // A damaged log may lack writes below the floors.
         guard recovered.meters != .lostWithLog else { return keepCluster() }
         holdings.durableFloors = recovered.cluster.floors
@@ -56,7 +55,7 @@ extension PeerNetwork {
         peers = []
         members = MemberTable()
         nodeIDs = NodeIDAssignment()
-        spares = []
+        spares.forgetCluster()
         holdings.durableFloors = Floors()
         holdings.ofAbsentMembers = [:]
         incarnation = newNonce()
@@ -76,7 +75,7 @@ extension PeerNetwork {
 
     func keepCluster() {
         var kept = KeptCluster(id: formation.clusterID, isLoading: !formation.isMember, promises: nodeIDs.promises)
-        kept.spares = spares
+        kept.spares = spares.ids
         kept.absentHoldings = holdings.ofAbsentMembers
         kept.floors = holdings.durableFloors
         actions.append(.keepCluster(kept))
@@ -86,7 +85,7 @@ extension PeerNetwork {
 
     private func introduction(to address: PeerAddress?) -> Introduction {
         if formation.isWaiting { return formation.introduce(identity, to: address) }
-        var phase: Introduction.Phase = !hasEverMet && !hasData() ? .unused : .member
+        var phase: Introduction.Phase = !hasEverMet && !data.hasData() ? .unused : .member
         if formation.isJoining { phase = .joining }
         if formation.isDeparted || !membership.isStaying || rivalCluster != nil { phase = .refused }
         var own = Introduction(

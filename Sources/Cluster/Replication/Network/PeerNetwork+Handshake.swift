@@ -23,13 +23,13 @@ extension PeerNetwork {
         profile.hasAssignedID = !settings.isNodeNumberGiven
         profile.isDurable = node.backlog.log != nil
         profile.companions = peers.map(\.identity.incarnation) + storedResumePoints.map(\.incarnation)
-        describeData(&profile)
+        data.describe(&profile)
         profile.companions = Set(profile.companions).subtracting([incarnation]).sorted()
         let nonce = runs.id == nil ? newNonce() : Hello.nonceAnnouncingRuns(UInt64(truncatingIfNeeded: newNonce()))
         return Handshake(role, identity: identity, nonce: nonce, profile: profile, protocols: spokenProtocols)
     }
 
-    var spokenProtocols: ClosedRange<UInt8> { formatLevel.peerProtocol...settings.readableLevel.peerProtocol }
+    var spokenProtocols: ClosedRange<UInt8> { format.level.peerProtocol...settings.readableLevel.peerProtocol }
 
     /// A stranger sees nonces, and could predict the seeded generator from them. That generator only keeps the nonces
     /// apart in the simulations that have no entropy.
@@ -309,7 +309,9 @@ extension PeerNetwork {
     private func reasonAgainst(_ peer: EstablishedPeer, _ link: PeerLink, _ now: Moment) -> String? {
         let node = peer.identity.node
         if policies.forbids(node, helper: link.helper) { return "A2.LINK has disabled the links with node \(node)" }
-        if peer.protocolVersion < formatLevel.peerProtocol { return "the format level has risen during this handshake" }
+        if peer.protocolVersion < format.level.peerProtocol {
+            return "the format level has risen during this handshake"
+        }
         // The last message of a dead process may arrive after its successor has joined. A live process dials again.
         if members.hasRival(of: peer.identity, since: link.tableAtOpening), !faults.contains(.acceptsLateHandshake) {
             return "another process has joined as node \(node) during this handshake"

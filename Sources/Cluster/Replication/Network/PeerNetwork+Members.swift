@@ -125,7 +125,7 @@ extension PeerNetwork {
     func expel(_ number: UInt8, isForced: Bool, _ now: Moment) {
         let before = members.version
         for entry in members.present where entry.node == number && entry.replica != replica {
-            members.expel(entry.replica, cut: latestStamp(entry.replica), isForced: isForced)
+            members.expel(entry.replica, cut: data.latestStamp(entry.replica), isForced: isForced)
         }
         noteDepartures(since: before, now)
         broadcastMembers()

@@ -194,7 +194,7 @@ extension PeerNetwork {
 
     private var latestOwnWriteTick: UInt64 {
         let own = members.currents.filter(isOurs).map(\.replica) + [replica]
-        return (own.map(latestStamp).max() ?? .zero).tick
+        return (own.map(data.latestStamp).max() ?? .zero).tick
     }
 
     /// The process has accepted no write yet, and continues as if it had found its directory to be a copy.

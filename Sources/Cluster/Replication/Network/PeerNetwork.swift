@@ -51,15 +51,7 @@ public final class PeerNetwork {
 
     var formation: ClusterFormation
     var nodeIDs: NodeIDAssignment
-    /// Ascending. Only `SpareReplicas` changes them.
-    var spares: [Replica] = []
     var members = MemberTable()
-    /// Nil in a cluster that has never been spread. Only `PlanFollower` changes it.
-    var plan: Placement?
-    /// The members that have failed for `replace-after`. Only `PlanFollower` changes them.
-    var overdueNodes: Set<UInt8> = []
-    /// Only `FormatLevelKeeper` changes it.
-    var formatLevel: FormatLevel
     var storedMembersVersion: UInt64 = 0
     var membership = MembershipState()
     var holdings = MemberHoldings()
@@ -70,8 +62,12 @@ public final class PeerNetwork {
     /// The last member that answered has refused this node's name.
     var isRetired = false
     var runs: RunState
-    /// Only `Replicator.reviewVotingRight` changes it.
-    var votingRight = VotingRight.withheld { didSet { if votingRight != oldValue { directLinks.notePolicyChange() } } }
+
+    // Each of these is declared in the file of the protocol that owns it, and only that file can set its fields.
+    let spares: OwnedSpares
+    let plan = FollowedPlan()
+    let format: AdoptedFormat
+    let voting = VotingDecision()
 
     var detector: FailureDetector
     var health = HealthWatch()
@@ -81,11 +77,8 @@ public final class PeerNetwork {
     /// The counters of the report, for all protocols. `ClusterReporter` adds the rest.
     var counters = ClusterReport()
 
-    // The network has no access to the data. The protocol that replicates it answers these questions.
-    var describeData: (inout HandshakeProfile) -> Void = { _ in }
-    var hasData: () -> Bool = { false }
-    var latestStamp: (Replica) -> Stamp = { _ in .zero }
-    var hasHandedOverQuotas: (_ partition: Int, Moment) -> Bool = { _, _ in true }
+    /// A network without a replicator answers as an empty node does.
+    private(set) var data = DataQueries()
 
     #if DEBUG
         var faults = ReplicatorFaults.injected
@@ -97,7 +90,8 @@ public final class PeerNetwork {
         var random = random
         self.settings = settings
         self.node = node
-        formatLevel = recovered.formatLevel
+        spares = OwnedSpares(recovered.cluster)
+        format = AdoptedFormat(recovered.formatLevel)
         runs = RunState(recovered)
         incarnation = recovered.incarnation ?? settings.incarnation
         detector = FailureDetector(
@@ -145,6 +139,12 @@ public final class PeerNetwork {
             precondition(owners[Int(kind.rawValue)] == nil, "a message kind has one owner")
             owners[Int(kind.rawValue)] = protocols.last
         }
+    }
+
+    /// Call once, before `start`.
+    func attach(_ queries: DataQueries) {
+        precondition(clockGuard == nil, "the data is attached before the network starts")
+        data = queries
     }
 
     func notify(_ event: PeerEvent) {
@@ -295,8 +295,8 @@ public final class PeerNetwork {
                 let current = [peer.upstream, peer.downstream].compactMap(\.self)
                 invariant(current.allSatisfy { link($0)?.isEstablished == true }, "a peer refers to a closed link")
             }
-            invariant(zip(spares, spares.dropFirst()).allSatisfy(<), "the spare replica ids are out of order")
-            invariant(!spares.contains(replica), "the node could give away the replica id that it writes as")
+            invariant(zip(spares.ids, spares.ids.dropFirst()).allSatisfy(<), "the spare replica ids are out of order")
+            invariant(!spares.ids.contains(replica), "the node could give away the replica id that it writes as")
         }
     #endif
 
@@ -307,6 +307,13 @@ public final class PeerNetwork {
         guard let withheld = limiter.note(nowMilliseconds: now.monotonicMilliseconds) else { return }
         log(.warning, withheld > 0 ? "\(text) (\(withheld) similar messages suppressed)" : text)
     }
+}
+
+/// The network's questions about the data, to which it has no access. The replicator answers them.
+struct DataQueries {
+    var describe: (inout HandshakeProfile) -> Void = { _ in }
+    var hasData: () -> Bool = { false }
+    var latestStamp: (Replica) -> Stamp = { _ in .zero }
 }
 
 /// A node that has completed a handshake with this one.

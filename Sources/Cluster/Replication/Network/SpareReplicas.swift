@@ -6,11 +6,23 @@
 /// Ids return to the pool when their replica is free, and are lost with a directory. While every member is linked, each
 /// collects those of its own section of the pool. It asks everybody twice, because one pass can miss a gift.
 import A2Base
+import A2Execution
 import A2Membership
 import A2NodeState
 import A2PeerWire
 
 private let retryMilliseconds: Int64 = 1000
+
+/// The spares of this node's directory. Only `SpareReplicas` can add one, because no two nodes may own the same id.
+final class OwnedSpares {
+    /// Ascending.
+    fileprivate(set) var ids: [Replica]
+
+    init(_ cluster: KeptCluster) { ids = cluster.id == nil ? [] : cluster.spares }
+
+    /// Call when the node abandons its cluster. Losing spares is always safe, because the members collect them again.
+    func forgetCluster() { ids = [] }
+}
 
 final class SpareReplicas: PeerProtocol {
     private struct Answer {
@@ -46,10 +58,10 @@ final class SpareReplicas: PeerProtocol {
     }
 
     private var spares: [Replica] {
-        get { network.spares }
+        get { network.spares.ids }
         set {
-            guard newValue != network.spares else { return }
-            network.spares = newValue
+            guard newValue != network.spares.ids else { return }
+            network.spares.ids = newValue
             network.keepCluster()
         }
     }
@@ -193,7 +205,7 @@ final class SpareReplicas: PeerProtocol {
         probe("a member gives away spare replica ids")
         let getsHalf = supplied.insert(node).inserted || link.isPeerDurable
         let gift = Array(spares.prefix(getsHalf ? (spares.count + 1) / 2 : 1))
-        network.spares.removeFirst(gift.count)
+        network.spares.ids.removeFirst(gift.count)
         // The ids leave this disk before they are sent. Otherwise two nodes would own them after a restart.
         if !faults.contains(.keepsGivenSpares) { network.keepCluster() }
         link.send(.spares(.gift(gift)))

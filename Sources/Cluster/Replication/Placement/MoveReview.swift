@@ -25,6 +25,7 @@ struct LeavingTimes {
 
 struct MoveReview<Locking: PartitionLocking> {
     private let replicator: Replicator<Locking>
+    private let quotas: QuotaExchange<Locking>
     private let network: PeerNetwork
     /// By partition, the nodes of this region that should hold it; empty without a plan.
     private let plan: [[UInt8]]
@@ -35,9 +36,10 @@ struct MoveReview<Locking: PartitionLocking> {
 
     private static var fillingMax: Int { 4 }
 
-    init(_ replicator: Replicator<Locking>, plan: [[UInt8]]) {
+    init(_ replicator: Replicator<Locking>, quotas: QuotaExchange<Locking>, plan: [[UInt8]]) {
         let network = replicator.network
         self.replicator = replicator
+        self.quotas = quotas
         self.network = network
         self.plan = plan
         next = network.holdings.own
@@ -201,7 +203,7 @@ struct MoveReview<Locking: PartitionLocking> {
             (passed.unixMilliseconds > since || faults.contains(.dropsAtOnce)) && !isSending
                 && !replicator.repair.isRequested(partition: partition)
         else { return false }
-        if network.hasHandedOverQuotas(partition, network.now) { return true }
+        if quotas.handOver(partition, network.now) { return true }
         leaving.awaitingQuotas.insert(partition)
         leaving.sinceMilliseconds[partition] = nil
         return false

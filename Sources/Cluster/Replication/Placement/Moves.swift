@@ -17,6 +17,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.holding]
     private let replicator: Replicator<Locking>
+    private let quotas: QuotaExchange<Locking>
     private let exchange: HoldingExchange
     private var doubt: Doubt?
     private var plan: [[UInt8]] = []
@@ -39,8 +40,9 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     private static var reviewMilliseconds: Int64 { 10 }
     private static var discardSlicesPerTurn: Int { 16 }
 
-    init(_ replicator: Replicator<Locking>, recovered: RecoveredState) {
+    init(_ replicator: Replicator<Locking>, quotas: QuotaExchange<Locking>, recovered: RecoveredState) {
         self.replicator = replicator
+        self.quotas = quotas
         network = replicator.network
         exchange = HoldingExchange(network: network)
         let holding = Holding(of: network.node.partitions)
@@ -122,7 +124,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     private var isMoving: Bool { holdings.own.confirmed != planned || holdings.own.held != planned }
 
     private func adoptPlan() {
-        plan = forcedPlan ?? network.plan.map { (0..<Slots.partitionCount).map($0.holders) } ?? []
+        plan = forcedPlan ?? network.plan.placement.map { (0..<Slots.partitionCount).map($0.holders) } ?? []
         planned = PartitionSet(plan.indices.filter { plan[$0].contains(nodeID) })
         planned.insert(Holding.sharedPartition)
     }
@@ -158,7 +160,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             census = VolatileCensus()
             return note([])
         }
-        var review = MoveReview(replicator, plan: plan)
+        var review = MoveReview(replicator, quotas: quotas, plan: plan)
         review.run(planned: planned, &leaving, &census)
         note(review.waits)
         var next = review.next

@@ -10,6 +10,14 @@ import A2PeerWire
 
 private let reviewMilliseconds: Int64 = 100
 
+/// The decisions of `PlanFollower`, which the other protocols can only read.
+final class FollowedPlan {
+    /// Nil in a cluster that has never been spread.
+    fileprivate(set) var placement: Placement?
+    /// The members that have failed for `replace-after`.
+    fileprivate(set) var overdueNodes: Set<UInt8> = []
+}
+
 final class PlanFollower: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = []
@@ -47,14 +55,17 @@ final class PlanFollower: PeerProtocol {
         if isSteady || !network.counters.hasServedPlan { followed = latest }
         network.counters.isPlanPending = followed != latest
         defer { noteReadiness() }
-        let hasPlan = isSpread || network.plan != nil || network.holdings.isSpread
+        let hasPlan = isSpread || network.plan.placement != nil || network.holdings.isSpread
         reviewOverdue(sharesVerdicts: hasPlan, now)
         guard hasPlan else { return }
-        let overdue = network.overdueNodes.filter { node in latest.contains { $0.node == node } }
+        let overdue = network.plan.overdueNodes.filter { node in latest.contains { $0.node == node } }
         let follower = node.cluster.source.report.order.map(\.node).flatMap { id in
             followed.first { $0.node == id }?.node
         }
-        guard network.plan?.members != followed || overdue != replaced || network.plan?.follower != follower else {
+        guard
+            network.plan.placement?.members != followed || overdue != replaced
+                || network.plan.placement?.follower != follower
+        else {
             return
         }
         for member in overdue.subtracting(replaced).sorted() {
@@ -65,8 +76,8 @@ final class PlanFollower: PeerProtocol {
                     + "nodes take copies of its partitions (replace-after). If it will not return, see a2 help replace")
         }
         replaced = overdue
-        network.plan = Placement(members: followed, replaced: replaced, follower: follower)
-        node.cluster.plans.publish(network.plan)
+        network.plan.placement = Placement(members: followed, replaced: replaced, follower: follower)
+        node.cluster.plans.publish(network.plan.placement)
         network.notify(.planChanged)
         if network.membership.isDraining, network.members.present.allSatisfy({ $0.node == nodeID }) {
             log(
@@ -82,7 +93,7 @@ final class PlanFollower: PeerProtocol {
             return
         }
         guard !network.counters.hasServedPlan else { return }
-        let planned = PartitionSet(network.plan?.partitions(of: nodeID) ?? [])
+        let planned = PartitionSet(network.plan.placement?.partitions(of: nodeID) ?? [])
         network.counters.hasServedPlan = planned.isSubset(of: network.holdings.own.takingClients)
     }
 
@@ -127,7 +138,7 @@ final class PlanFollower: PeerProtocol {
         failedSinceMilliseconds = Dictionary(
             uniqueKeysWithValues: failed.map { ($0, failedSinceMilliseconds[$0] ?? now.monotonicMilliseconds) })
         let limit = settings.timing.replaceAfterMilliseconds
-        let known = network.overdueNodes.intersection(failed).union(rows.filter(network.isOverdue).map(\.node))
+        let known = network.plan.overdueNodes.intersection(failed).union(rows.filter(network.isOverdue).map(\.node))
         let due = rows.filter { row in
             guard let since = failedSinceMilliseconds[row.node], now.monotonicMilliseconds - since >= limit else {
                 return false
@@ -136,7 +147,7 @@ final class PlanFollower: PeerProtocol {
             return voices.intersection(working).count > voices.intersection(failed).count
         }
         let overdue = limit > 0 ? known.union(due.map(\.node)) : []
-        if exchange(&network.overdueNodes, with: overdue) != overdue { network.directLinks.notePolicyChange() }
+        if exchange(&network.plan.overdueNodes, with: overdue) != overdue { network.directLinks.notePolicyChange() }
         if sharesVerdicts { share(dead: limit > 0 ? due : []) }
     }
 

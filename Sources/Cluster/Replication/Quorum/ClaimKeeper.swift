@@ -151,7 +151,8 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     /// Every node holds the shared partition, and a majority of all nodes would not outlast the losses that the other
     /// partitions do. So it has the voters of the next partition.
     private func votesOnSharedPartition(_ state: Claim.State) -> Bool {
-        guard let planned = network.plan?.holders(of: Holding.sharedPartition + 1), !planned.contains(nodeID) else {
+        guard let planned = network.plan.placement?.holders(of: Holding.sharedPartition + 1), !planned.contains(nodeID)
+        else {
             return true
         }
         let voters = polls.electorate(of: Holding.sharedPartition).voters.map(\.node)
@@ -206,7 +207,7 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     /// A region that has shrunk may have fewer holders left than a majority of the former ones.
     private func possibleVoterCount(_ electorate: Electorate) -> Int {
         let holders = electorate.seats.count { $0.isPresent && $0.state != .resigned }
-        return max(network.plan?.copies ?? electorate.members.count, holders)
+        return max(network.plan.placement?.copies ?? electorate.members.count, holders)
     }
 
     private func hasRead(_ poll: QuorumRound.Poll, of partition: Int, isEarning: Bool) -> Bool {

@@ -20,12 +20,12 @@ struct QuorumRegion {
     private var electorates: [Int: Electorate] = [:]
 
     mutating func update(_ network: PeerNetwork) {
-        guard tableVersion != network.members.version || plannedCopies != network.plan?.copies else { return }
+        guard tableVersion != network.members.version || plannedCopies != network.plan.placement?.copies else { return }
         let table = network.members
         let region = network.settings.region
         version += 1
         tableVersion = table.version
-        plannedCopies = network.plan?.copies
+        plannedCopies = network.plan.placement?.copies
         faults = network.faults
         members = table.present.filter { $0.region == region }
         replicas = members.map(\.replica)

@@ -40,7 +40,6 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         self.replicator = replicator
         shares = Shares(roster: QuotaRoster(alone: replicator.node.id, isAdmitted: false), meters: meters)
         copies = QuotaHolders(absent: network.holdings.ofAbsentMembers)
-        network.hasHandedOverQuotas = { [unowned self] in handOver($0, $1) }
     }
 
     func handle(_ event: PeerEvent, _ now: Moment) {
@@ -164,7 +163,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     }
 
     /// Returns whether a leaving partition may be dropped.
-    private func handOver(_ partition: Int, _ now: Moment) -> Bool {
+    func handOver(_ partition: Int, _ now: Moment) -> Bool {
         let (used, keyCount) = replicator.executor.holdingQuotas(partition) {
             ($0.pointee.quotas.accounts.map(\.key), $0.pointee.quotas.counts.keys)
         }

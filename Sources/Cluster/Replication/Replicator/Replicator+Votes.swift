@@ -8,15 +8,27 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
+/// The decision of this file, which the network passes on to the voting thread.
+final class VotingDecision {
+    fileprivate(set) var right = VotingRight.withheld
+}
+
 extension Replicator {
     func reviewVotingRight(_ now: Moment) {
         if network.runs.standing.isExcluded {
-            network.votingRight = .withheld
-        } else if recovery.isCopy, network.votingRight != .renounced {
-            network.votingRight = isAcceptedByPeers(now) ? votingRightOfCopy() : .withheld
-        } else if network.votingRight == .withheld, isAcceptedByPeers(now) {
-            network.votingRight = .granted
+            setVotingRight(.withheld)
+        } else if recovery.isCopy, network.voting.right != .renounced {
+            setVotingRight(isAcceptedByPeers(now) ? votingRightOfCopy() : .withheld)
+        } else if network.voting.right == .withheld, isAcceptedByPeers(now) {
+            setVotingRight(.granted)
         }
+    }
+
+    /// Suspends the votes until `reviewVotingRight` has decided again.
+    func withholdVotes() { setVotingRight(.withheld) }
+
+    private func setVotingRight(_ right: VotingRight) {
+        if exchange(&network.voting.right, with: right) != right { network.directLinks.notePolicyChange() }
     }
 
     /// A silent member delays the votes no longer than it delays the writes of a node with a complete disk.
@@ -41,7 +53,7 @@ extension Replicator {
     /// Whether every keyspace is open under the present right. Only then do the voter files show that decision, and
     /// only then is it known which votes this node holds.
     var hasOpenedKeyspaces: Bool {
-        network.votingRight != .withheld
-            && node.statusesOfOpenKeyspaces.allSatisfy { $0?.votingRight == network.votingRight }
+        network.voting.right != .withheld
+            && node.statusesOfOpenKeyspaces.allSatisfy { $0?.votingRight == network.voting.right }
     }
 }

@@ -69,11 +69,13 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         recovery = WriteRecovery(recovered)
         spares = SpareReplicas(network)
         acknowledger = Acknowledger(network)
-        network.describeData = { [unowned self] in describeData(&$0) }
-        network.hasData = { [unowned self] in !self.executor.isUnused }
-        network.latestStamp = { [unowned self] replica in
-            (0..<Slots.partitionCount).reduce(.zero) { max($0, self.executor.versions($1)[replica]) }
-        }
+        network.attach(
+            DataQueries(
+                describe: { [unowned self] in describeData(&$0) },
+                hasData: { [unowned self] in !self.executor.isUnused },
+                latestStamp: { [unowned self] replica in
+                    (0..<Slots.partitionCount).reduce(.zero) { max($0, self.executor.versions($1)[replica]) }
+                }))
         resume(recovered)
     }
 
@@ -226,7 +228,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         case .rolledBack:
             recovery.noteRollback()
             distrustDirectory()
-            network.votingRight = .withheld
+            withholdVotes()
         case .versionsReported(let report, let link): noteCoverage(report, link)
         default: break
         }

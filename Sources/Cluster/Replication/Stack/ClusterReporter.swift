@@ -81,7 +81,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         report.slowest = stability.slowest.lazy.compactMap { self.network.members.current($0.replica)?.node }.first {
             $0 != nodeID
         }
-        report.spareReplicaCount = network.spares.count
+        report.spareReplicaCount = network.spares.ids.count
         report.retiredNames = network.members.retiredNames
         report.framesHeldBytes = replicator.held.byteCount
         report.peersOnLog = network.links.count { $0.sending.fromLog != nil }
