@@ -12,6 +12,9 @@ extension EndToEnd {
         @Test("A node starts from the kept directory of each level, and merges the recorded link as it did then")
         func samples() throws { try runSteps("read", of: "samples.py") }
 
+        @Test("A directory of release 0.9 is refused with the advice to upgrade to 0.11 first")
+        func unconverted() throws { try runSteps("unconverted", of: "samples.py") }
+
         @Test(
             "Every recorded message is read, and is written again with the same bytes",
             arguments: FormatLevel.base.rawValue...FormatLevel.released.rawValue, ["link-upstream", "link-downstream"])

@@ -9,8 +9,7 @@
 /// A suspicion carries the suspect's incarnation number, and the suspect refutes it by raising that number. Reports
 /// about a lower incarnation are stale and ignored.
 ///
-/// A node reports on itself only to say that it is stalled (suspect) or that it stops (dead). Release 0.10 ignores such
-/// reports.
+/// A node reports on itself only to say that it is stalled (suspect) or that it stops (dead).
 import A2Base
 import A2PeerWire
 

@@ -5,7 +5,7 @@
 ///     index/ID      a line of JSON, a line with its HMAC under the public key, and a line with the checksum of both
 ///
 /// Only what the index lists counts. It is the one object whose contents change: an upload that arrives late can put an
-/// earlier index back, which lists less. Release 0.10 restores these backups too, and ignores the fields that it lacks.
+/// earlier index back, which lists less.
 /// All times are those of `BackupClock`.
 import A2Base
 import A2OS
@@ -190,7 +190,7 @@ extension BackupIndex {
     }
 
     func write(to store: any ObjectStore, keys: BackupKeys) throws {
-        // Release 0.10 expects no scope before `from`.
+        // The format has the scopes from before `from` in a field of their own.
         let earlier = scopes.prefix { $0.afterUnixMilliseconds < fromUnixMilliseconds }
         let json: JSONValue = [
             "version": .integer(Self.version), "cluster-id": .text(clusterID), "node": .integer(Int64(node)),

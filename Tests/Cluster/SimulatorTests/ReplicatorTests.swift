@@ -2,6 +2,7 @@
 import A2Base
 import A2CRDT
 import A2Commands
+import A2Health
 import A2Keyspace
 import A2Membership
 import A2NodeState
@@ -226,6 +227,23 @@ final class Desk {
 }
 
 @Suite struct ReplicatorTests {
+    @Test("A peer of release 0.10 loses both links and is told to upgrade", arguments: ["0.10.0", "0.11.0"])
+    func unsupportedRelease(_ version: String) throws {
+        let desk = try Desk()
+        let links = try desk.becomeWritable()
+        var health = NodeHealth(name: "two")
+        health.settings["version"] = version
+        health.encoded.withView { desk.say(.health($0), links.from) }
+        let refusals = try desk.heard(links.from) { message in
+            if case .refuse(let refusal) = message { refusal.text } else { nil }
+        }
+        desk.turn()
+        let isRefused = version == "0.10.0"
+        #expect(refusals.contains { $0.contains("upgrade to 0.11 first") } == isRefused)
+        #expect(desk.lines.contains { $0.contains("upgrade to 0.11 first") } == isRefused)
+        #expect(desk.network.links.count == (isRefused ? 0 : 2))
+    }
+
     @Test("A node that is refused because its node id is taken does not write under it, however long it waits")
     func takenName() throws {
         let desk = try Desk()

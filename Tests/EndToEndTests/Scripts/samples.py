@@ -1,6 +1,4 @@
-"""Records and reads the samples of a format level: samples.py BINARY record | read. See Tests/Samples/README.md.
-
-With from_first_release, it upgrades a whole cluster with the same data, which A2_FIRST_BINARY has written."""
+"""Records and reads the samples of a format level: samples.py BINARY record | read | unconverted. See Tests/Samples/README.md."""
 import json, pathlib, re, select, shutil, tarfile, threading
 from nodes import *
 
@@ -102,8 +100,6 @@ def agree(first, second):
 
 
 def set_links(first, second, state):
-    # Release 0.9 has another word.
-    state = "DOWN" if state == "BLOCK" and first.command[-1] != BINARY else state
     perform(first, [f"A2.LINK 2 {state}"]), perform(second, [f"A2.LINK 1 {state}"])
     until(lambda: all((b"a2_peers_up:1" in node.call("INFO a2")) == (state == "UP") for node in (first, second)))
 
@@ -170,9 +166,10 @@ def expect(node, expected, tag):
         time.sleep(0.1)
 
 
-def unpack(folder):
+def unpack(folder, name=None):
+    name = name or ("converted.tar.gz" if folder.name == "level-1" else "data.tar.gz")
     shutil.rmtree("data2", ignore_errors=True)
-    subprocess.run(["tar", "--no-same-owner", "-xzf", folder / "data.tar.gz"], check=True)
+    subprocess.run(["tar", "--no-same-owner", "-xzf", folder / name], check=True)
 
 
 def read():
@@ -187,9 +184,7 @@ def read():
         level = dict(zip(*[iter(node.call("A2.FORMAT")[0])] * 2))[b"level-max"]
         assert [each.name for each in folders] == sorted(f"level-{n + 1}" for n in range(level)), "each level needs its samples"
         expect(node, expected["stored"], expected["tag"])
-        if folder.name == "level-1":
-            node.logs("converted the data directory to format level 2")
-        else:
+        if folder.name != "level-1":
             with socket.create_connection(("127.0.0.1", node.peer_port)) as link:
                 link.sendall((folder / "link-upstream").read_bytes())
                 expect(node, expected["merged"], expected["tag"])
@@ -200,38 +195,23 @@ def read():
         until(lambda: node.call("A2.KEYSPACE RECOVER s FORCE")[:2] == b"OK")
         expect(node, expected["strong"], expected["tag"])
         node.process.kill(), node.process.wait()
+        # A snapshot of any level becomes a directory on which a node starts.
+        unpack(folder)
+        restored = a2(f"snapshot restore data2/snapshot/{min(os.listdir('data2/snapshot'))} --partial --data-dir {folder.name}2")
+        assert restored.returncode == 0, restored
+        stop(Node(f"{FLAGS} --region us", 2, prefix=folder.name))
 
 
-def from_first_release():
-    older = [os.environ.pop("A2_FIRST_BINARY")]
-    nodes = Cluster(3, FLAGS, peers="all", make_node=lambda flags, number, port: Node(
-        f"{flags} --region {'eu' if number == 1 else 'us'}", number, port, command=older)).nodes
-    first, second, third = nodes
-    tag = write_common_data(nodes)
-    strong = write_conflicts(nodes, ROUNDS, tag)
-    stored = [answers(node, READS, tag) for node in (first, second)]
-    stop(first), stop(second)
-    # In a mixed cluster, each side keeps its own data and says why it has no link.
-    first.command = [BINARY]
-    first.start(), second.start()
-    first.logs("release 0.9 does not link with 0.10 or later, so upgrade all nodes; see a2 help upgrade")
-    # The status has the text of whichever side has refused last.
-    until(lambda: re.search("upgrade (all nodes|the older one)", a2(f"cluster status --node :{first.port}").stdout), pause_seconds=1)
-    for node, expected in zip(nodes, stored):
-        expect(node, expected, tag)
-    stop(second)
-    for node in second, third:
-        node.command = [BINARY]
-        node.start()
-    # Release 0.9 has merged the same writes for its sample.
-    merged = json.loads((TESTS / "Samples/level-1/expected.json").read_text())["merged"]
-    for node in nodes:
-        expect(node, merged | strong, tag)
-        assert [node.user("shop")(f"GET key:{n}") for n in range(100)] == [b"%d" % n for n in range(100)]
-        until(lambda: node.call("A2.READY") == b"OK")
-        assert info(node)["a2_format_level"] == "2" and node.call("INCR strong:new") == node.number
-    agree(first, second), agree(first, third)
-    assert first.call("JSON.SET new $ 1") == b"OK"
+def unconverted():
+    """A directory on which release 0.9 ran last is refused by a node and by a tool, and stays as it is."""
+    unpack(TESTS / "Samples/level-1", "data.tar.gz")
+    files = lambda: {path: path.read_bytes() for path in pathlib.Path("data2").rglob("*") if path.is_file()}
+    before = files()
+    refusal = a2(f"serve {FLAGS} --region us --port {free_port()} --data-dir data2")
+    assert refusal.returncode == 6 and "upgrade to 0.11 first" in refusal.stdout + refusal.stderr, refusal
+    assert files() == before
+    refusal = a2("snapshot save --data-dir data2 --partial -o refused.a2s")
+    assert refusal.returncode != 0 and "upgrade to 0.11 first" in refusal.stderr, refusal
 
 
 run(globals())

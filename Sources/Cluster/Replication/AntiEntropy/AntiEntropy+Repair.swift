@@ -37,21 +37,15 @@ struct ComparedKeys {
 }
 
 extension AntiEntropy {
-    /// Release 0.10 takes the state with the larger fingerprint, so it must get none that may be damaged.
-    func breaksTiesBlindly(_ link: PeerLink) -> Bool {
-        link.peer.flatMap { node.health.lastReport(of: $0.replica) }?.settings["version"]?.hasPrefix("0.10.") == true
-    }
-
     /// Reachable or not. When in doubt a member counts, which can only prevent a majority.
     private func otherHolders(of partition: Int) -> [MemberEntry] {
         network.members.present.filter { $0.node != nodeID && network.holdings[$0.replica]?[partition].isHeld != false }
     }
 
-    /// The number of nodes that hold the partition. Nil while a peer runs 0.10, because such nodes may have copied the damage
-    /// from each other. Nil also if the keys of a skipped write are unknown, because a majority may have applied it.
+    /// The number of nodes that hold the partition. Nil if the keys of a skipped write are unknown, because a
+    /// majority may have applied it.
     func voterCount(of partition: Int) -> Int? {
         if node.quarantine.hasOpaqueWrite(in: partition) { return nil }
-        guard !network.links.contains(where: { $0.isEstablished && breaksTiesBlindly($0) }) else { return nil }
         return 1 + Set(otherHolders(of: partition).map(\.node)).count
     }
 
@@ -128,7 +122,7 @@ extension AntiEntropy {
     }
 
     func sendKeyStates(_ keys: [DatabaseKey], _ partition: Int, request: UInt64, _ link: PeerLink) {
-        guard compares(partition), !breaksTiesBlindly(link) else { return }
+        guard compares(partition) else { return }
         let output = link.bulk.waiting
         let mark = output.pointee.beginReply(.keyStates, request: request)
         output.pointee.append(varint: partition)

@@ -297,7 +297,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         let found = job.survey
         let versions = isCurrent(job) ? found.finalVersions : nil
         if case .ranges(let ranges) = level, !ranges.wanted.isEmpty {
-            guard versions != nil, !breaksTiesBlindly(link) else { return }
+            guard versions != nil else { return }
             let output = link.bulk.waiting
             let mark = output.pointee.beginReply(.keyStates, request: 0)
             output.pointee.append(varint: job.partition)

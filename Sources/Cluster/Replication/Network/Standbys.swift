@@ -4,7 +4,7 @@
 /// the peer asks for a tunnel, with the member as both helper and destination. The member answers, and then starts afresh
 /// on the connection as if it had accepted it. So the roles, the handshake and the encryption are those of any link.
 ///
-/// A standby is a request for a tunnel to its own sender, which release 0.10 answers by closing the connection.
+/// A standby is a request for a tunnel to its own sender.
 import A2Base
 import A2Membership
 import A2PeerWire

@@ -34,8 +34,6 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     private var dropped = PartitionSet()
     /// The changes of the running review.
     private var changed: [Row: [Claim]] = [:]
-    /// Release 0.9 had no claims, and every confirmed copy voted.
-    private var hasImplicitVotes: Bool
     /// The version of the member table at which nothing was left to do.
     private var idleTableVersion: UInt64?
     private var nextReviewMilliseconds = Int64.min
@@ -49,7 +47,6 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
         self.polls = polls
         reading = polls.open(.review)
         writingBack = polls.open(.writeBack)
-        hasImplicitVotes = recovered.isConverted && recovered.isWhole
         polls.distrustsClaims = ownRow.map { !recovered.isWhole || $0.region != settings.region } ?? false
     }
 
@@ -125,15 +122,13 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     private func followHolding(_ own: MemberEntry) {
         let hasLostWrites = exchange(&polls.distrustsClaims, with: false)
         defer { dropped = PartitionSet() }
-        let votesAtOnce = exchange(&hasImplicitVotes, with: false)
         for partition in 0..<Slots.partitionCount {
             let phase = network.holdings.own[partition]
             let state = own.claims[partition].state
             let isWanted = phase.hasData && (partition != Holding.sharedPartition || votesOnSharedPartition(state))
             switch state {
             case .released where isWanted:
-                let votes = votesAtOnce && phase.isComplete || faults.contains(.votesWithoutReading)
-                change(ownKey, partition, to: votes ? .voting : .open)
+                change(ownKey, partition, to: faults.contains(.votesWithoutReading) ? .voting : .open)
             case .voting where hasLostWrites, .resigned where hasLostWrites:
                 change(ownKey, partition, to: isWanted ? .reopened : .ended)
             // A partition is dropped only when its other holders have everything that this node had.

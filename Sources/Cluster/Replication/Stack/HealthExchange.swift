@@ -23,12 +23,26 @@ final class HealthExchange: PeerProtocol {
             return network.reject(message, link)
         }
         guard let health = NodeHealth(decoding: bytes) else { return network.fail(link, "a malformed health report") }
+        guard health.settings["version"]?.hasPrefix("0.10.") != true else { return refuseUnsupported(peer, now) }
         node.health.receive(
             health, from: peer.replica, nowMilliseconds: now.monotonicMilliseconds,
             unixMilliseconds: now.unixMilliseconds)
         node.memory.note(
             roomBytes: health.figures[HealthMonitor.roomFigure].map { Int(min(max($0, 0), 1 << 32)) << 20 },
             ofPeer: peer.node)
+    }
+
+    /// Release 0.10 has the format level of 0.11, and a handshake names no release, so only its report reveals it. Its
+    /// anti-entropy chooses blindly between copies with equal stamps, and would spread a damaged value.
+    private func refuseUnsupported(_ peer: PeerIdentity, _ now: Moment) {
+        let refusal = Refusal(
+            .protocolVersion,
+            "\(peer.logName) runs release 0.10, which is not supported: upgrade to 0.11 first; see a2 help upgrade")
+        for link in network.links where link.peerReplica == peer.replica && !link.isClosing {
+            link.send(.refuse(refusal))
+            network.noteRefusal(refusal, isTheirs: false, isProved: true, link, now)
+            network.close(link)
+        }
     }
 
     func handle(_ event: PeerEvent, _ now: Moment) {

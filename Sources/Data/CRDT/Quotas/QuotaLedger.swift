@@ -7,7 +7,7 @@
 ///     database, "b", node            `QuotaBooking`
 ///     database, "d", (node, life)…   empty: a deal, the owners among which a budget was divided
 ///     database, "h", node, life      node, life: the heir that now has this owner's place in the deal
-///     database, "w", node, life      empty: this owner is lost, so its share is written off. Release 0.10 ignores it
+///     database, "w", node, life      empty: this owner is lost, so its share is written off
 ///     database, "o", 0               a number: tokens that a restored budget had already spent
 ///     database, "c", 0               empty: the budget was deleted, and its cells await removal
 ///

@@ -253,6 +253,13 @@ enum IdentityFormat {
             throw StorageError(
                 .damaged, path, at: 0, "header checksum mismatch", advice: Advice.wholeDirectory)
         }
+        guard level >= .base else {
+            let kind = StorageError.Kind.unknownVersion(found: version, known: version + UInt32(readable.rawValue) - 1)
+            throw StorageError(
+                kind, path,
+                "at format level \(level), that of release 0.9: upgrade to 0.11 first, which converts the directory "
+                    + "when it starts")
+        }
         let capacity = Int(clamping: bytes.word64(at: Preamble.byteCount).littleEndian)
         guard capacity >= 4096, capacity <= capacityMax, bytes.count == headerBytes + 2 * capacity else {
             throw StorageError(

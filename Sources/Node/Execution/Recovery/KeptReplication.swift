@@ -1,6 +1,6 @@
 /// The encoding of the replication state in a node's identity file.
 ///
-///     version    u8 6; format level 1 has 5, which ends after the cluster
+///     version    u8 6
 ///     members    the member table as `members` messages, ended by an empty one
 ///     points     varint count, then replica(2) incarnation(16) position(8) each: a peer's backlog that is durable here
 ///     places     varint count, then backlog(8) log(8) each: earlier backlog positions and their log positions
@@ -48,7 +48,6 @@ public struct KeptReplication: Equatable, Sendable {
     public var home: UInt64
 
     private static let version: UInt8 = 6
-    private static let firstVersion: UInt8 = 5
     private static let pointBytes = 26
     private static let placeBytes = 16
 
@@ -102,7 +101,7 @@ public struct KeptReplication: Equatable, Sendable {
         self.init()
         if bytes.isEmpty { return }
         let isRead = bytes.withView { view in
-            guard Self.firstVersion...Self.version ~= view[0], let rest = readMembers(view.dropFirst(1)) else {
+            guard view[0] == Self.version, let rest = readMembers(view.dropFirst(1)) else {
                 return false
             }
             var reader = ByteReader(rest)
@@ -114,14 +113,12 @@ public struct KeptReplication: Equatable, Sendable {
             let id = ClusterID(rawValue: reader.littleEndian(UInt128.self))
             guard let promises = reader.holders() else { return false }
             cluster = KeptCluster(id: id, isLoading: flags & 2 != 0, promises: promises)
-            if view[0] > Self.firstVersion {
-                guard let spares = reader.pooledReplicas(), let floors = Floors(&reader) else { return false }
-                cluster.spares = spares
-                cluster.floors = floors
-                for _ in 0..<reader.byte() {
-                    guard case let node = reader.byte(), let holding = Holding(&reader) else { return false }
-                    cluster.absentHoldings[node] = holding
-                }
+            guard let spares = reader.pooledReplicas(), let floors = Floors(&reader) else { return false }
+            cluster.spares = spares
+            cluster.floors = floors
+            for _ in 0..<reader.byte() {
+                guard case let node = reader.byte(), let holding = Holding(&reader) else { return false }
+                cluster.absentHoldings[node] = holding
             }
             hasBookedMeters = flags & 4 != 0
             incarnation = known == 0 ? nil : known

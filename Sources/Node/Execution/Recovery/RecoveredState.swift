@@ -20,8 +20,6 @@ public struct RecoveredState: Sendable {
     public var meters: Meters
     public var runs = KeptRuns()
     public var formatLevel = FormatLevel.base
-    /// Release 0.9 was the last to run on the directory.
-    public var isConverted = false
 
     /// How much is known about the tokens that the previous process spent.
     public enum Meters: Equatable, Sendable {

@@ -46,9 +46,9 @@ public final class HealthMonitor: Sendable {
             health: health, expiryMilliseconds: nowMilliseconds + Self.reportAgeMillisecondsMax,
             clockLeadMilliseconds: health.unixMilliseconds - unixMilliseconds)
         let former = peers.withLock { $0.updateValue(report, forKey: peer) }
-        // A restart closes the link too. Release 0.10 does not say when it started.
+        // A restart closes the link too.
         let start = health.figures[Self.startFigure]
-        if start == nil || start != former?.health.figures[Self.startFigure] { losses.withLock { $0[peer] = nil } }
+        if start != former?.health.figures[Self.startFigure] { losses.withLock { $0[peer] = nil } }
     }
 
     public func noteLinkClosed(from peer: Replica, nowMilliseconds now: Int64) {

@@ -28,11 +28,11 @@ public struct FormatLevel: Comparable, Sendable, CustomStringConvertible {
     @inline(__always)
     private init(known rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// The level of release 0.9. Its files are read, but its peer protocol is not spoken.
+    /// The level of release 0.9. Its logs and snapshots are read, because a directory that 0.11 has converted keeps them.
     @inline(__always)
     public static var first: FormatLevel { FormatLevel(known: 1) }
 
-    /// The level of release 0.10, and the lowest at which a node runs. New and converted clusters begin here.
+    /// The lowest level at which a node runs. New clusters begin here.
     @inline(__always)
     public static var base: FormatLevel { FormatLevel(known: 2) }
 

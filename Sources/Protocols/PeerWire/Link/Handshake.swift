@@ -154,7 +154,7 @@ public struct Handshake: Sendable {
         guard spoken.overlaps(protocols) else {
             let remedy =
                 spoken.upperBound == FormatLevel.first.peerProtocol
-                ? "release 0.9 does not link with 0.10 or later, so upgrade all nodes; see a2 help upgrade"
+                ? "release 0.9 is not supported: upgrade to 0.11 first; see a2 help upgrade"
                 : "upgrade the older one"
             throw Refusal(
                 .protocolVersion,

@@ -282,7 +282,7 @@ extension ByteBuffer {
         appendNode(of: introduction.identity)
     }
 
-    /// It comes last, so that release 0.9 can read the rest of the message and say why it refuses the link.
+    /// The node id comes last, because a handshake's messages only ever grow at their end; see `FormatLevel`.
     private mutating func appendNode(of identity: PeerIdentity) { append(identity.node) }
 
     public mutating func append(holders: [NodeIDHolder]) {

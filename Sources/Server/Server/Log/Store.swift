@@ -67,7 +67,7 @@ final class Store: Sendable {
         let path = settings.text(.dataDir)
         var refusal: String?
         do throws(StorageError) {
-            try refuseNewerLevel(path)
+            try refuseOtherLevel(path)
             let directory = try DataDirectory(
                 path, on: SystemDisk(), for: .serving(processIdentifier: Int(ProcessFacts.id)),
                 logFileName: settings.text(.logFile).split(separator: "/").last.map(String.init))
@@ -106,8 +106,8 @@ final class Store: Sendable {
         return false
     }
 
-    /// Before the lock is taken, so that a directory of a newer release stays exactly as it is.
-    private static func refuseNewerLevel(_ path: String) throws(StorageError) {
+    /// Call before the lock is taken, so that a directory of a newer or an unsupported release stays exactly as it is.
+    private static func refuseOtherLevel(_ path: String) throws(StorageError) {
         do throws(StorageError) {
             let directory = try DataDirectory(path, on: SystemDisk(), for: .watching)
             _ = try IdentityFile.read(from: directory, upTo: .ofThisProcess)
@@ -169,7 +169,6 @@ final class Store: Sendable {
         shared.node.switchReplica(as: replica)
         shared.node.cluster.holdings.resume(Holding(of: shared.node.partitions))
         do throws(StorageError) {
-            try convertFormat()
             try setAsideTornTail(of: found.log)
             try beginWriting(found.log, settings)
         } catch {
@@ -187,17 +186,7 @@ final class Store: Sendable {
         }
         recovered.runs = keeper.beginRun(latestWriteTick: (writes.max() ?? .zero).tick)
         recovered.formatLevel = keeper.formatLevel
-        recovered.isConverted = identity.formatLevel < .base
         return recovered
-    }
-
-    /// Converts a directory of release 0.9, once all of it has been read. Its other files are valid as they are, so
-    /// the atomic replacement of the identity is the only step.
-    private func convertFormat() throws(StorageError) {
-        guard identity.formatLevel < .base else { return }
-        try keeper.keep(FormatLevel.base)
-        logger.notice(
-            "converted the data directory to format level \(FormatLevel.base): release 0.9 cannot use it any more")
     }
 
     private func recover(

@@ -77,8 +77,7 @@ enum RemoveVerb {
             status.reply["rotation-obstacles"]?[$0.rawValue] == nil
                 && ($0 != .peerSecret || status.option(.peerAdmission) == "secret")
         }
-        // Release 0.10 has no such record.
-        try? session.store(records.removal(of: name, knowing: secrets))
+        try session.store(records.removal(of: name, knowing: secrets))
         return true
     }
 

@@ -242,9 +242,6 @@ private struct MigrationRun {
             return tool.print("cancelled: the cluster keeps the data, and \(source.order.address) does not get it")
         }
         try awaitKeyspaces(try StrongChoice(status.list("existing")).keyspaces)
-        if try target.statuses().contains(where: { $0.reply["closed"] == nil }) {
-            tool.warn("nodes of release 0.10 still accept writes to the stale copy: let no client use them")
-        }
         tool.print(
             "cancelled: \(source.order.address) has the data. The cluster keeps a stale copy, which rejects writes "
                 + "until you send it REPLICAOF NO ONE")

@@ -55,9 +55,6 @@ struct ColonCommand: Sendable {
         if let status = ColonViews.run(name, rest, session) { return status }
         if let own = all.first(where: { $0.name == name }) { return own.run(session, rest) }
         if let status = session.demo?.run(name, rest, session) { return status }
-        if let successor = ConsoleCommand.successors[name] {
-            return session.fail(":\(name) is now \(successor)", ExitStatus.usage)
-        }
         let near = nearestWord(to: name, among: names).map { "did you mean ':\($0)'?" } ?? ":help lists them"
         return session.fail("':\(name)' is no command of the console; \(near)", ExitStatus.usage)
     }

@@ -116,13 +116,6 @@ public struct ConsoleCommand: Sendable {
             "quota", "KEY", "Shows each node's share of a quota, and how much of it is available or spent (resting)."),
     ]
 
-    /// The commands of earlier releases.
-    static let successors = [
-        "health": ":status", "nodes": ":status", "map": ":lag", "versions": ":lag --versions", "probe": ":lag --probe",
-        "diff": ":show KEY --nodes", "meta": ":show KEY --meta", "audit": ":events --audit", "node": ":connect",
-        "named": ":connect", "timing": ":set timing",
-    ]
-
     public static func named(_ name: String) -> ConsoleCommand {
         guard let row = (own + views).first(where: { $0.name == name }) else {
             preconditionFailure("no row for :\(name)")

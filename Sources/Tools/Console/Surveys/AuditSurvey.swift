@@ -20,8 +20,7 @@ final class AuditSurvey: Survey {
         let now = SystemClock.wallMilliseconds
         let rows = all.sorted { $0.entry.amount("unix-ms") < $1.entry.amount("unix-ms") }.reversed().map {
             node, entry in
-            // Release 0.10 sends no count.
-            let count = max(entry.amount("count"), 1)
+            let count = entry.amount("count")
             return ViewList.Row(
                 cells: [
                     ViewCell(ViewNumber.time(unixMilliseconds: entry.amount("unix-ms"), now: now), .dim),

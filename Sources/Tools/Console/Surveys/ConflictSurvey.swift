@@ -81,7 +81,6 @@ final class ConflictSurvey: Survey {
             seen.insert($0.text("cure")).inserted
         }.prefix(Self.examplesMax)
         return Dictionary(grouping: cures) { $0.text("price") }.sorted { $0.key < $1.key }.flatMap { price, cures in
-            // A node of release 0.10 states no price.
             ["This makes the keys strong while the application runs\(price.isEmpty ? "" : ", but " + price):"]
                 + cures.map { "  " + $0.text("cure") }
         }

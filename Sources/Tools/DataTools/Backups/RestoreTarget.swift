@@ -84,10 +84,9 @@ struct RestoreTarget {
         }
     }
 
-    /// Release 0.10 has no such record.
     private func setMark(_ value: String, at target: UndoTarget) throws {
         let reply = try target.connection.call("A2.RECORDS", "SET", ClusterRecords.restoreField, value)
-        if let error = reply.errorText, !error.hasSuffix("no such field") { throw ToolFailure.refused(error) }
+        if let error = reply.errorText { throw ToolFailure.refused(error) }
         _ = try target.confirmations()
     }
 }

@@ -11,6 +11,7 @@ import A2Migration
 import A2NodeState
 import A2OS
 import A2Options
+import A2PeerWire
 import A2RESPClient
 import A2Storage
 import A2ToolSupport
@@ -249,7 +250,8 @@ struct RestorePlan {
     private var identity: Identity {
         var identity = Identity(owner: owner, clusterName: survey.header.clusterName)
         identity.members = KeptReplication(cluster: KeptCluster(id: origin.clusterID)).encoded
-        identity.formatLevel = survey.header.formatLevel
+        // A node reads a snapshot of the first level, but does not run at that level.
+        identity.formatLevel = max(survey.header.formatLevel, .base)
         // The lease covers every stamp in the snapshot, so none is reused.
         let newest = max(survey.newest.unixMilliseconds, survey.header.createdUnixMilliseconds)
         identity.leaseUnixMilliseconds = UInt64(max(newest, 0))
