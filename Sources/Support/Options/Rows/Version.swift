@@ -1,6 +1,6 @@
 /// The version of this build.
 public enum Version {
-    public static let number = "0.11.0"
+    public static let number = "0.12.0"
     /// The level of Redis whose commands and replies clients may expect.
     public static let redisLevel = "7.4.2"
 

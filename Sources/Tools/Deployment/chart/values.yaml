@@ -1,7 +1,7 @@
 # See: a2 help kubernetes
 
 # Built from `a2 generate dockerfile`.
-image: a2:0.11.0
+image: a2:0.12.0
 
 # As in a pod.
 imagePullSecrets: []
