@@ -17,6 +17,7 @@ enum DebianPackage {
             let architecture = "amd64"
         #endif
         let debian = DebianRelease.linked
+        let libraries = debian.libraryPackages.map { $0 == "libcurl4" ? "libcurl4 (>= 7.88)" : $0 }
         return """
             Package: a2
             Version: \(Version.number)
@@ -24,7 +25,7 @@ enum DebianPackage {
             Maintainer: \(maintainer)
             Section: database
             Priority: optional
-            Depends: ca-certificates, libc6 (>= \(debian.glibcVersion)), libcurl4 (>= 7.88), libedit2, libgcc-s1, libluajit-5.1-2, liblzf1, libnghttp2-14, libssl3, libstdc++6, libstemmer0d, liburing2, \(debian.utf8procPackage), libxxhash0, libyaml-0-2, libzstd1, zlib1g
+            Depends: ca-certificates, libc6 (>= \(debian.glibcVersion)), libgcc-s1, libstdc++6, \(libraries.joined(separator: ", "))
             Description: Redis-compatible active-active database
              Every region accepts writes, and conflict-free replicated data types merge
              them. Start it with: systemctl enable --now a2

@@ -10,8 +10,8 @@ public enum ContainerFiles {
         # Versions are not pinned, so that each build gets Debian's security updates.
         # hadolint ignore=DL3008
         RUN apt-get update \
-            && apt-get install -y --no-install-recommends ca-certificates curl libcurl4 libedit2 libluajit-5.1-2 \
-                liblzf1 libnghttp2-14 libssl3 libstemmer0d liburing2 \#(debian.utf8procPackage) libxxhash0 libyaml-0-2 libzstd1 zlib1g \
+            && apt-get install -y --no-install-recommends ca-certificates curl \
+                \#(debian.libraryPackages.joined(separator: " ")) \
             && rm -rf /var/lib/apt/lists/* \
             && install -d -m 0700 -o 10001 -g 10001 /data
         COPY a2 /usr/local/bin/a2
