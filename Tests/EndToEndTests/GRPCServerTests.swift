@@ -18,11 +18,3 @@ extension EndToEnd {
         func frames(name: String) throws { try runGRPCSteps(name, of: "frames.py") }
     }
 }
-
-/// Debian's packages for gRPC belong to Debian's own Python.
-func runGRPCSteps(_ name: String, of file: String) throws {
-    let result = try ChildProcess.run(
-        "/usr/bin/python3", ["-B", helper("Scripts/\(file)"), TestEnvironment.a2Binary(), name],
-        environment: Search.environment)
-    #expect(result.exit == .exited(0), "\(result.output)\n'.ci/setup test' installs what the script imports")
-}

@@ -45,12 +45,3 @@ extension EndToEnd {
         }
     }
 }
-
-/// Runs one function of a script that uses nodes.py.
-func runSteps(_ name: String, of file: String) throws {
-    let script = helper("Scripts/\(file)")
-    let result = try ChildProcess.run(
-        TestEnvironment.pythonWithRedis(), ["-B", script, TestEnvironment.a2Binary(), name], seconds: 1500,
-        environment: Search.environment)
-    #expect(result.exit == .exited(0), "\(result.output)")
-}
