@@ -138,7 +138,8 @@ extension EndToEnd {
             #expect(growth < 40 << 20, "\(growth >> 20) MiB")
             #expect(drop(4096 * (value.count + 10), from: client))
 
-            // Nothing is read before everything is sent, which is more than the sockets hold.
+            // The client sends the whole pipeline before it reads any reply, and the pipeline is larger than the sockets'
+            // buffers.
             var pipeline: [UInt8] = []
             RESPClient.encode([bytes("ECHO"), value], into: &pipeline)
             for _ in 0..<10 { pipeline += pipeline }

@@ -15,7 +15,7 @@ extension EndToEnd {
         @Test("Announced lengths cost no memory, and arguments that cannot be allocated are refused")
         func systemLimit() throws {
             let server = try startSubject(.init(threads: 1))
-            // The table of the key's partition is there before the limit is.
+            // This write allocates the table of the key's partition before the limit is set.
             #expect(try server.connect().call("SET", "k", "1") == .ok)
             // A container's limit, as far as a process can have one.
             let limit = server.process.mappedBytes + 180 << 20

@@ -36,7 +36,7 @@ final class PeerSpeaker {
         self.init(RESPClient(accepted: accepted), .acceptor, port: listener.port, key: key)
     }
 
-    /// As it is on the connection; false once the other end takes nothing more.
+    /// Sends the bytes unchanged. Returns false once the other end accepts nothing more.
     @discardableResult
     func say(raw bytes: [UInt8]) -> Bool { connection.sendWithoutReading(raw: bytes) == bytes.count }
 

@@ -4,7 +4,7 @@ import A2TestSupport
 import Foundation
 import Testing
 
-/// However full the disk of this machine is.
+/// These options keep the snapshots and logs that undo needs, however full the disk of this machine is.
 private let keepsPast = [
     "--snapshot-keep-hours", "24", "--snapshot-keep-disk-percent", "100", "--log-segment-bytes", "1mb",
 ]

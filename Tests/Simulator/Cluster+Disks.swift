@@ -218,7 +218,7 @@ extension Cluster {
                 export = StateExport(.everything)
                 export.writeHead(partition, into: &bytes)
                 if isSlow(walk) {
-                    // As for any key but the first of a partition.
+                    // The walk continues in a later turn, as it would for any key but the first of a partition.
                     walk.bytes = bytes.array
                     walk.export = export
                     return false

@@ -318,7 +318,7 @@ extension Cluster {
         }
     }
 
-    /// A2.INIT.
+    /// Sends A2.INIT to a node, which may found a second cluster.
     func initialize(_ index: Int) {
         note("A2.INIT on place \(index)")
         mayHaveTwoClusters = true

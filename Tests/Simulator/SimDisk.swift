@@ -65,7 +65,7 @@ public final class SimDisk: Disk {
     public var failures: [Operation: Int32] = [:]
     /// Writes take fewer bytes than asked, now and then.
     public var writesShort = false
-    /// Syncs succeed and do nothing: what must not go unnoticed.
+    /// Syncs report success but do nothing, so that a test can show that its checks notice lost writes.
     public var syncLies = false
     public private(set) var operationCount = 0
 

@@ -317,7 +317,7 @@ public final class SimNode {
         }
     }
 
-    /// How far the backlog has been looked at.
+    /// The position up to which the simulator has read this node's backlog.
     public var drainedPosition: UInt64 { readPosition }
 
     /// Returns the log entries since the last call.

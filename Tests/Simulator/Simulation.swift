@@ -301,7 +301,7 @@ public struct Simulation {
         settleAll()
         compareAll("after settling")
         checkMemory()
-        // Far behind every deadline but the longest, and everything expired is reclaimed.
+        // Moves the clock past every deadline but the longest, so that settling reclaims all expired keys.
         now += 1000
         settleAll()
         compareAll("after expiry")

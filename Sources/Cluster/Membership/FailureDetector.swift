@@ -18,7 +18,7 @@ public enum PeerCondition: UInt8, Sendable, CaseIterable {
     case alive
     /// Heard, but it does not apply or sync what it is sent; see `PeerProgress`.
     case stalled
-    /// It has announced an orderly stop, and is not suspect yet.
+    /// The peer has announced an orderly stop, and is not suspect yet.
     case stopped
     /// Silent here, but heard by other nodes.
     case unreachable

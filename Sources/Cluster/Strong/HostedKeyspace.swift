@@ -19,7 +19,7 @@ final class HostedKeyspace {
     let id: KeyspaceID
     let state: KeyspaceState
     private let scope: KeyspaceScope
-    /// That of the thread which has the keyspace now.
+    /// The executor of the thread that runs the keyspace now.
     var runner: RequestExecutor { didSet { owner?.runner = runner } }
     private var role = Role.unreadable
     private var requests: [QueuedRequest] = []

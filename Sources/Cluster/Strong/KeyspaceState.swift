@@ -40,7 +40,7 @@ public final class KeyspaceState {
     private var reportedBytes = 0
     private var walk: StateExport?
     private var spiller = Spiller()
-    /// Whether this counts among `MemoryBudget.spillingKeyspaces`.
+    /// Whether this keyspace is counted in `MemoryBudget.spillingKeyspaces`.
     private var maySpill = false {
         didSet { if maySpill != oldValue { node?.memory.spillingKeyspaces.add(maySpill ? 1 : -1, ordering: .relaxed) } }
     }

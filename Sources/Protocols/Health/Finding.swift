@@ -46,7 +46,7 @@ public struct Finding: Equatable, Sendable {
                 .contains(self)
         }
 
-        /// It can make the links of its node look bad.
+        /// Whether the cause of this finding can make the links of its node look bad.
         var disturbsLinks: Bool {
             [
                 .isolated, .notReady, .cpuStarved, .diskSlow, .snapshotFailed, "script-slow", "merge-stalled",

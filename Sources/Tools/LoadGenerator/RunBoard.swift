@@ -77,7 +77,7 @@ public final class RunBoard: Sendable {
         /// By node, then command.
         public var totals: [LoadCounts]
         public var intervals: [LoadInterval] = []
-        /// As many as the ramp has.
+        /// The results of each step of the ramp; empty without a ramp.
         public var steps: [LoadStep] = []
         /// Intervals that some workers have not yet submitted, with their partial totals.
         var open: [Int: (interval: LoadInterval, histogram: Histogram, arrived: Int)] = [:]

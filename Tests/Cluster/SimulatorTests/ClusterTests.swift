@@ -63,7 +63,7 @@ import Testing
 
     static func replay(_ profile: ClusterPlan.Profile, seed: UInt64, isSpread: Bool) -> Comment {
         let test = isSpread ? "spread" : "agreement"
-        // A comment would describe the case with a leading dot.
+        // Interpolation into a `Comment` would print the profile with a leading dot, so it becomes a string first.
         let name = String(describing: profile)
         return "replay: A2_SIM_PROFILE=\(name) A2_SEED=\(seed) .ci/full --filter ClusterTests/\(test)"
     }

@@ -1,4 +1,4 @@
-/// A cluster in which nothing happens but what a test says.
+/// A cluster in which nothing happens but the commands and faults that a test asks for.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -29,7 +29,7 @@ struct DirectedScenario {
         for (index, seeds) in seeds.enumerated() { cluster.start(index, seeds: seeds) }
     }
 
-    /// All know of all, and take writes.
+    /// Returns a cluster in which every node has all others as its peers, and accepts writes.
     static func mesh(
         _ count: Int, backlogBytes: Int = 1 << 16, _ profile: ClusterPlan.Profile = .calm
     ) -> DirectedScenario {
@@ -88,7 +88,7 @@ struct DirectedScenario {
         backlog.releaseLargeFrames(acknowledged: backlog.end, isPeerAway: false)
     }
 
-    /// The same again and again while it is refused, for a minute at most.
+    /// Repeats a command while it is refused, for a minute at most.
     func runUntilTaken(_ index: Int, _ command: String) {
         var reply = run(index, command)
         for _ in 0..<12_000 {
@@ -119,7 +119,7 @@ struct DirectedScenario {
         cluster.start(index, seeds: seeds)
     }
 
-    /// Until all have all and nothing is remembered. What was wrong, if anything.
+    /// Runs the cluster until every node has every write and all merge metadata has settled. Returns the failed checks.
     func rest() -> [String] {
         cluster.quiesce()
         return cluster.failures

@@ -183,7 +183,7 @@
             scenario.node(2).stack.request(.expel(node: 1, isForced: false), scenario.cluster.moment(2))
             scenario.pass(1000)
             for index in [2, 3] { #expect(scenario.increment(index, key) == nil) }
-            // As a write that was admitted before the links failed.
+            // This increment plays a write that was admitted before the links failed.
             #expect(scenario.increment(2, key, catchesUp: false) == false)
             #expect(scenario.read(1, key) == 1)
             for right in [2, 3] { scenario.join(1, right) }

@@ -7,7 +7,7 @@ import Testing
 @testable import A2Simulator
 
 @Suite struct SharedConflictTests {
-    /// As the table writes replies.
+    /// Formats a reply in the notation of the table of conflicts.
     private func plain(_ reply: ReplyValue) -> String {
         switch reply {
         case .simple(let bytes), .error(let bytes), .bulk(let bytes): String(decoding: bytes, as: UTF8.self)

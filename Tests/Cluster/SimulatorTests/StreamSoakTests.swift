@@ -31,7 +31,7 @@ import Testing
             let index = cluster.random.below(3)
             guard let node = cluster.slots[index].node else { continue }
             if cluster.chance(50), case .bulk = scenario.run(index, "XADD {a}q * f job\(step)", later: 0) {
-                // As under `fsync always`, before the reply.
+                // Syncs the write before it counts as acknowledged, as `fsync always` does.
                 cluster.syncNow(index, node)
                 open.insert("job\(step)")
             } else {

@@ -184,7 +184,8 @@ private let start = PartitionBench.start
         #expect(nodes[1].shown("n") == "'10' until -")
     }
 
-    /// As from a backup: the others have settled since the writes of a replica of which it has never heard.
+    /// The node returns from a backup. Meanwhile the others have settled the writes of a replica of which it has never
+    /// heard.
     @Test(
         "A node that comes back with less than its former life had does not take what it never had for removed",
         arguments: [0, 1])

@@ -8,7 +8,7 @@ extension Step {
         // Its parser of doubles refuses hexadecimal numbers and leading spaces.
         if words.contains(where: { ["0X10", " 1", "(0X10", "( 1"].contains($0) }) { return true }
         return switch words.first {
-        // It omits the error for a wrong password while earlier replies are unsent.
+        // The oracle omits the error for a wrong password while earlier replies are unsent.
         case "AUTH", "HELLO": zip(words, words.dropFirst().dropLast()).contains { $0 == "AUTH" && $1 != "DEFAULT" }
         // The arity of GETKEYS and GETKEYSANDFLAGS is -3, and WAIT has the flag `blocking`.
         case "COMMAND":
@@ -18,7 +18,7 @@ extension Step {
         // It refuses an empty cursor.
         case "SCAN", "HSCAN", "SSCAN", "ZSCAN": words.contains("")
         case "LREM": words.contains("\(Int64.min)")
-        // It keeps a key whose deadline overflows.
+        // The oracle keeps a key whose deadline overflows.
         case "RESTORE": words.count > 2 && words[2].count > 18
         default: false
         }

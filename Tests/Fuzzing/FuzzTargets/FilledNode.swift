@@ -67,7 +67,7 @@ final class FilledNode {
         return bytes.array
     }
 
-    /// As from a peer, whose stamps may lead by a minute.
+    /// Joins a state as if a peer had sent it, whose stamps may be a minute ahead.
     func join(_ state: [UInt8]) -> Bool {
         let limit = Self.stamp(at: core.now + 60_000, of: core.replica)
         let outcome = state.withView {

@@ -108,7 +108,7 @@ func fieldsOverflowAsAsked() throws {
     #expect(i8.fit(-129, .saturate, isSet: true) == -128)
     #expect(i8.fit(-129, .wrap, isSet: true) == 127)
     #expect(i8.fit(128, .fail, isSet: true) == nil)
-    // As Redis has it, whose distance wraps.
+    // Redis saturates upwards here, because its distance to the limit overflows, and a2 does the same.
     #expect(i8.fit(Int128(Int64.min), .saturate, isSet: true) == 127)
     #expect(i8.fit(Int128(Int64.min) + 128, .saturate, isSet: true) == -128)
     #expect(i8.fit(Int128(Int64.min), .saturate, isSet: false) == -128)

@@ -56,7 +56,7 @@ import Testing
 
     private func node(seed: UInt64) -> NodeHarness {
         var settings = Settings()
-        // So that the largest offsets are refused, and cost no time.
+        // With this little memory the largest offsets are refused, and so cost no time.
         settings.usableMemoryBytes = 1
         let harness = NodeHarness(seed: seed, settings: settings, databaseCount: Limits.storedDatabases)
         fill(harness)

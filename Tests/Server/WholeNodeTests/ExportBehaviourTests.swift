@@ -14,7 +14,7 @@ private struct KeyKind {
     let name: String
     var setup: [String] = []
     let writes: [String]
-    /// They may change the key, and their replies do not depend on the time.
+    /// Commands that may change the key, and whose replies do not depend on the time.
     let probes: [String]
 
     static let all = [

@@ -7,7 +7,7 @@ import A2TestSupport
 import Testing
 
 extension SimulatedCluster {
-    /// As a tool sees them that asks these nodes.
+    /// Returns the findings that a tool would show after asking these nodes.
     fileprivate func findings(at ids: [Int]) -> [Finding] {
         ClusterHealth(answers: ids.map { NodeHealth.all(in: ask(self[$0], "A2.HEALTH"), of: "") }).findings
     }

@@ -81,7 +81,7 @@ import Testing
     @Test("With `always` a client that never stops asking is answered all the same") func neverStops() {
         simulate(single(fsync: "always")) { cluster in
             guard let connection = try? cluster.client(1).connect() else { return cluster.fail("no connection") }
-            // Ten thousand requests a second, whatever comes back.
+            // The client sends ten thousand requests a second, without waiting for replies.
             for _ in 0..<500 {
                 for _ in 0..<10 { connection.append(["INCR", "counter"].map { Array($0.utf8) }) }
                 _ = try? connection.flush()

@@ -79,7 +79,7 @@ import Testing
         for _ in 0..<100 {
             let spans = (0..<16).map { _ in pages.allocate(3 << 20) }
             for span in isReversed ? spans.reversed() : spans { pages.release(span, 3 << 20) }
-            // Nothing but the merged pieces is large enough.
+            // This allocation fits into the released spans only if they have been merged.
             let whole = pages.allocate(32 << 20)
             pages.release(whole, 32 << 20)
         }

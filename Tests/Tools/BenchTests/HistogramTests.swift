@@ -17,7 +17,7 @@ import Testing
     private static let few: [Int64] = [1, 2, 3, 7, 7, 7, 100, 1000, 2047, 2048, 5000, 123_456, 59_999_999]
     private static let percentiles = [0, 1, 50, 90, 99, 99.9, 99.99, 100]
 
-    /// As the generator of the recorded bytes had them.
+    /// Returns the values from which the recorded bytes were generated.
     private func recordedValues(_ count: Int) -> [Int64] {
         var state: UInt64 = 7
         func next() -> UInt64 {

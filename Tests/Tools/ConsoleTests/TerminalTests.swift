@@ -185,7 +185,7 @@ import Testing
     func interrupting() throws {
         let stage = try TerminalStage(.redis, ["--no-raw"])
         try stage.run("BLPOP none 0", shows: "BLPOP none 0")
-        // Until the server has it, Ctrl-C would discard the line instead.
+        // Waits until the server has blocked the client. Before that, Ctrl-C would only discard the line.
         let observer = try stage.connect()
         let isBlocked = poll(forSeconds: 40) {
             (try? observer.call("INFO", "clients").string?.contains("blocked_clients:1")) == true

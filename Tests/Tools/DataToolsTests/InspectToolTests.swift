@@ -129,7 +129,7 @@ private struct LogFixture {
         let log = try LogFixture()
         let store = try DataDirectory(log.path, on: SystemDisk(), for: .watching)
         let end = try LogFiles(store, from: 0).segments[0].scan().endOffset
-        // The identity knows everything to be on disk: what is behind its position alone can be torn.
+        // The identity says that the whole log is on disk, so only the bytes after its end can count as a torn write.
         var bytes = try Data(contentsOf: URL(fileURLWithPath: log.segment))
         for offset in end + 5..<end + 40 { bytes[offset] = 0xAB }
         try bytes.write(to: URL(fileURLWithPath: log.segment))

@@ -88,7 +88,7 @@ private func fill(_ client: RESPClient, others: Bool) throws {
         #expect(same.status == 0, "\(same.output)")
         #expect(try tool.run("verify", tool.file("file.a2s")).status == 0)
 
-        // And back: DUMP of every string is the same, in a Redis that has loaded the dump.
+        // The way back: a Redis that has loaded the exported dump gives the same DUMP of every string.
         for version in ["9", "10", "11"] {
             let exported = try tool.run(
                 "export-rdb", tool.file("live.a2s"), "-o", tool.file("dump.rdb"), "--rdb-version", version)

@@ -29,7 +29,7 @@ public enum VotingMessage: Equatable, Sendable {
     /// Asks for `logEnd`. An idle owner resumes its heartbeats instead.
     case survey
     case logEnd(promised: Ballot, last: LogPosition)
-    /// As `fetch`, from a node that is no candidate.
+    /// Asks for entries as `fetch` does, but from a node that is no candidate.
     case repair(Ballot, previous: LogPosition, matched: Int)
     /// Asks the owner for an entry, because a damaged snapshot can only be replaced by a later one.
     case entryRequest(after: Int)

@@ -23,7 +23,7 @@ public enum DiskOperation: Sendable {
     /// one whose promises `right` does not cover.
     case open(newVoter: VoterID, label: [UInt8]?, right: VotingRight = .granted)
     case remove
-    /// As `remove`, but a folder with entries is kept under another name.
+    /// Removes the folder as `remove` does, but keeps one with entries under another name.
     case setAside
     /// Copies the folder to another keyspace with another voter id, and writes `changes` there. A restored state
     /// becomes the snapshot draft.

@@ -19,7 +19,7 @@ final class VoterChanges {
     /// The commit index at the last ticks, the oldest first.
     private var earlierCommits: [(milliseconds: Int64, index: Int)] = []
 
-    /// They span more than the longest round trip.
+    /// This many entries of `earlierCommits` span more than the longest round trip.
     private static let earlierCommitsMax = 16
 
     init(_ log: VoterLog, _ ownership: Ownership) {

@@ -40,7 +40,7 @@ public final class RemoteBatch {
     /// The command that undoes its blocking pop.
     public var restitution: [[UInt8]] = []
     public private(set) var startMilliseconds: Int64 = 0
-    /// That of its command, once this has blocked.
+    /// The timeout of the batch's command, once that has blocked.
     var timeoutMilliseconds: Int64 = 0
     /// Its replies are passed on after each round, which also shows whether the client is still there.
     public var isSlow = false

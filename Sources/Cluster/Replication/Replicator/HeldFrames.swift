@@ -123,7 +123,8 @@ struct HeldFrames {
             guard header.isGrouped, let first = firsts.first(where: { $0.stamp.replica == header.origin }) else {
                 return false
             }
-            // Within a partition the chain of stamps keeps the order.
+            // Only frames of different partitions need a barrier, because the chain of stamps orders those of one
+            // partition.
             return first.partition != header.partition && RecordCodec.containsRemoval(records)
         }
     }

@@ -227,7 +227,7 @@ extension UnsafeMutablePointer<Collection> {
 }
 
 extension UnsafeMutablePointer<CollectionStorage> {
-    /// As for a collection.
+    /// The table of the cells that are not packed, with which the storage begins.
     var looseCells: UnsafeMutablePointer<Table> { UnsafeMutableRawPointer(self).assumingMemoryBound(to: Table.self) }
 
     /// The reverse, for a table that is not a database's.

@@ -48,7 +48,7 @@ public struct StreamHandle {
         }
     }
 
-    /// No stream command writes a number.
+    /// Returns the bytes of a cell. An integer counts as empty, because no stream command writes one.
     func bytes(_ value: StringValue) -> ByteView {
         if case .integer = value { return .empty }
         return cells.key.bytes(of: value) ?? .empty

@@ -11,7 +11,7 @@ public struct SystemDisk: Disk, Sendable {
     private enum DescriptorPolicy {
         case fails
         case awaits
-        /// As `fails`, but this directory can still be synced.
+        /// Opening a file fails as with `fails`, but this directory is kept open, so it can still be synced.
         case keeps(OpenDirectory)
     }
 

@@ -177,7 +177,7 @@ struct FolderSalvage {
         try StrongSnapshotFile.write(chunks, to: target.salvaged, on: disk)
     }
 
-    /// As far as they are readable.
+    /// Returns the fragments of the salvage file, as far as it is readable.
     static func storedFragments(_ paths: StrongPaths, on disk: any Disk) -> [LogFragment] {
         var fragments: [LogFragment] = []
         try? StrongSnapshotFile.forEachChunk(of: paths.salvaged, fileBytes: nil, on: disk) { chunk in

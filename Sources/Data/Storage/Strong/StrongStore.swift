@@ -264,7 +264,7 @@ public final class StrongStore {
         let folder = try read(paths, slot, newVoter: newVoter)
         // A killed process may have renamed the folder without syncing the directory.
         try disk.syncDirectory(paths.root)
-        // A restored folder has the id 0.
+        // An inherited folder keeps its voter id, unless a restore has reset that to 0.
         let keepsID = right == .inherited ? folder.voter.rawValue != 0 : right == .granted && !folder.isCopy
         let voter = keepsID ? folder.voter : newVoter
         if folder.isCopy || voter != folder.voter { try VoterFile.write(voter, paths, on: disk) }

@@ -268,7 +268,7 @@ extension PartitionVisit {
         request.add(name, database: DerivedIndex.database, need: .whole, in: partition)
     }
 
-    /// For a query. The parts may still have to be refreshed.
+    /// Returns the index that a query searches, and records its use. Its parts may still have to be refreshed.
     func index(for definition: SearchIndex) -> PartitionIndex {
         let index = findOrAdd(definition)
         index.queriedMilliseconds = nowMilliseconds

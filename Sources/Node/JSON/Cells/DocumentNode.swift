@@ -20,7 +20,7 @@ public final class DocumentNode {
     let name: NodeName
     /// The edit that holds its bytes; nil for the root cell.
     let holder: Int?
-    /// As it was written.
+    /// The node's value as it was written, without the later `edits`.
     let packed: PackedValue
     /// The edits of this node and of its packed descendants.
     let edits: CellPlaces

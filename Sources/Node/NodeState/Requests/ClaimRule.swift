@@ -14,7 +14,8 @@ public enum ClaimRule: Equatable, Sendable {
     case readsElements
     /// A later write claims a missing key as a whole, and otherwise the cells that it removes.
     case readsPresence
-    /// The same as weaker evidence, for a TTL or a type, which also tell whether the key exists.
+    /// Like `readsPresence`, for a read of a TTL or a type. These also show whether the key exists, but are weaker
+    /// evidence.
     case readsProperty
 
     /// Claims only the cells that its script or transaction has read.

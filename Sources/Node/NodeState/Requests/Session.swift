@@ -55,7 +55,7 @@ public struct Session: ~Copyable {
     public var consistency: Consistency?
     public var spread = SpreadSession()
     public var tokens = TokenSession()
-    /// That of a restricted user, whose scripts have to run at the source of a migration with that user's rights.
+    /// The password of a restricted user, whose scripts have to run at the source of a migration with that user's rights.
     public private(set) var sourcePassword: [UInt8] = []
     /// The hash of the key of the last SET NX. If the client increments that key, it is a counter and not a lock.
     public var createdKeyHash: UInt64 = 0

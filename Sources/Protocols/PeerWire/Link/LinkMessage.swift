@@ -210,7 +210,7 @@ public enum RefusalCode: UInt8, Sendable, CaseIterable {
     case idTaken
     /// The member is linked with another run on the same directory, and waits for it to answer a probe.
     case probingOtherRun
-    /// That run has answered.
+    /// The other run on the same directory has answered the probe.
     case otherRunAlive
 }
 

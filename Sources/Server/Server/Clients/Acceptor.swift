@@ -39,7 +39,8 @@ struct Acceptor {
         }
     }
 
-    /// Until the next tick: what the system lacks now, it will also lack in the next turn.
+    /// Stops accepting until the next tick, because a resource that the system lacks now will also be lacking in the next
+    /// turn.
     mutating func pause(_ poller: borrowing Poller) {
         for listener in listeners { poller.remove(listener) }
         isPaused = true
@@ -71,7 +72,7 @@ struct Acceptor {
     /// `adopt` gets the descriptor and the client id of each connection that stays on this loop, and whether it has a
     /// `ReservedPlace`.
     mutating func accept(_ token: UInt64, _ poller: borrowing Poller, adopt: (Int32, UInt64, Bool) -> Void) {
-        // The event may be older than `replace`.
+        // The event may belong to a listener that `replace` has removed since.
         guard token - Self.firstToken < listeners.count else { return }
         accept(from: listeners[Int(token - Self.firstToken)], poller, adopt: adopt)
     }

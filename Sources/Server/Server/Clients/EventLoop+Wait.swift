@@ -58,7 +58,7 @@ extension EventLoop {
         if wait.isSatisfied(on: node) { return wait.reply(to: connection, on: node) }
         let until = request.timeoutMilliseconds == 0 ? .max : steadyMilliseconds + Int64(request.timeoutMilliseconds)
         scheduler.suspend(connection, for: .peers(wait), untilMilliseconds: until)
-        // The peers acknowledge at once only on request.
+        // Wakes the peer thread, because the peers acknowledge at once only if it asks them to.
         shared.peers.wakeUp.signal()
         // The peer thread did not notify this loop of acknowledgements from before the client began waiting.
         review(connection, isOverdue: false)

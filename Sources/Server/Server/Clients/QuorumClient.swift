@@ -46,7 +46,7 @@ final class QuorumClient {
     private var lastCommand = 0
     /// The writes that have run, and for which the copies have not been asked yet.
     private var writes: [Write] = []
-    /// The replies since the first of them, which the client must not see yet.
+    /// The replies since the first of `writes`, which the client must not see yet.
     private(set) var reply: [UInt8] = []
     /// Where the rest of these replies begins in the connection's writer. Nil while none is expected.
     var mark: ReplyWriter.Mark?

@@ -23,7 +23,7 @@ final class BackupUpkeep {
         self.clusterID = clusterID
     }
 
-    /// As of the last review.
+    /// The backups that had not expired at the last review.
     var backups: [BackupIndex] { catalog?.backups.filter { !$0.isExpired } ?? [] }
 
     private func milliseconds(_ option: Option) -> Int64 { Int64(node.settings.integer(option)) * 1000 }

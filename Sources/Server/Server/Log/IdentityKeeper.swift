@@ -170,7 +170,7 @@ final class IdentityKeeper: @unchecked Sendable {
         }
     }
 
-    /// They are persisted with the next write.
+    /// Notes the runs without writing the file. Its next write persists them.
     func note(_ runs: KeptRuns) { newRuns.withLock { $0 = runs } }
 
     func keep(_ runs: KeptRuns) throws(StorageError) {

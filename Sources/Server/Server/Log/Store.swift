@@ -344,7 +344,7 @@ final class Store: Sendable {
         return taken
     }
 
-    /// For a peer that has fallen behind the backlog.
+    /// Returns a reader of the log's frames, for a peer whose position is no longer in the backlog.
     func frames(
         from position: UInt64, entryBytesMax: Int
     ) throws(LogReadFailure) -> LogFrameReader {

@@ -140,7 +140,7 @@ extension PeerThread where Machine: ~Copyable {
     func serveTunnel(_ link: Int, unsent: [UInt8], to end: TunnelEnd, between nodes: [UInt8]) {
         var answer = ByteBuffer()
         answer.append(unsent)
-        // So few bytes fit into any new connection.
+        // The answer is so short that any new connection accepts it whole, so a partial send counts as a failure.
         guard let socket = sockets[link], socket.isOpen, socket.send(&answer) == unsent.count else {
             if case .link(let other) = end { close(other) }
             return close(link)

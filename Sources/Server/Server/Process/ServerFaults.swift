@@ -19,7 +19,7 @@ struct ServerFaults: OptionSet, Sendable {
     static let leasesByWallClock = ServerFaults(rawValue: 1 << 6)
     /// The positions of the backlog begin at zero in every run.
     static let reusesPositions = ServerFaults(rawValue: 1 << 7)
-    /// These two do not reach the identity file.
+    /// Under these two faults, the member table or a new replica id is not written to the identity file.
     static let forgetsMembers = ServerFaults(rawValue: 1 << 8)
     static let forgetsReplicaID = ServerFaults(rawValue: 1 << 9)
     /// An orderly stop marks the log as complete, although the node still lacks some of its earlier writes.

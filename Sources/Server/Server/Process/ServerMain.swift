@@ -64,7 +64,8 @@ public enum ServerMain {
             peers.unauthenticatedMax, DescriptorBudget(loopCount: loopCount).unauthenticatedLinksMax)
         chosen.peers = peers
         let runtime = try Runtime(chosen, logger)
-        // After the runtime has blocked the signals, which would otherwise end the process through this thread.
+        // The notifier's thread starts after the runtime has blocked the signals, which would otherwise end the process
+        // through that thread.
         let notify = SystemNotify()
         let startup = try StartupNotifier(notify)
         let quarantine = try QuarantineKeeper(

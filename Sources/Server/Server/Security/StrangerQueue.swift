@@ -9,9 +9,9 @@ struct StrangerQueue<Member> {
     enum Stage {
         /// Nothing has been done for the connection. The newest goes first, because the oldest may have given up.
         case new
-        /// It continues its handshake.
+        /// The connection continues its handshake.
         case opening
-        /// It has had a reply.
+        /// The connection has had a reply.
         case answered
     }
 

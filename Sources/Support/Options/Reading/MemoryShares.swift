@@ -20,7 +20,8 @@ public struct MemoryShares: Sendable {
     /// For all that `maxmemory` does not count, fragmentation included.
     private var overheadBytes: Int { Self.fixedBytes + processBytes / 7 }
 
-    /// It leaves a thirty-second for the writes that peers have accepted at the same time.
+    /// The highest maxmemory that fits the process. A thirty-second of it stays free for the writes that peers accept at
+    /// the same time.
     public var largestMaxmemoryBytes: Int { max(processBytes - overheadBytes, 0) / 33 * 32 }
 
     /// Above this much data, a node that cannot evict or spill takes no more from its peers.

@@ -28,7 +28,7 @@ public struct ParsedArguments: Sendable {
         self.subcommand = subcommand
         var rest = words[...]
         try readVerb(&rest)
-        // As redis-server takes it.
+        // A first argument that ends in .conf names the configuration file, as it does for redis-server.
         if subcommand.takesOptions, let path = rest.first, path.hasSuffix(".conf"), !path.hasPrefix("-") {
             options.append(FlagValue(option: .config, value: rest.removeFirst(), spelling: "--config"))
         }

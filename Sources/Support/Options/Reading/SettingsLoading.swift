@@ -25,7 +25,7 @@ public struct SettingsError: Error, Equatable, CustomStringConvertible {
 public enum ConfigurationFormat: String, CaseIterable, Sendable {
     case toml, json, yaml
 
-    /// By the extension; TOML for any other.
+    /// Chooses the format by the file's extension. An unknown extension means TOML.
     public init(path: String) {
         let suffix = path.split(separator: ".").last?.lowercased() ?? ""
         self = suffix == "yml" ? .yaml : ConfigurationFormat(rawValue: suffix) ?? .toml

@@ -43,7 +43,7 @@ public enum OptionValue: Sendable, Equatable {
     case integer(Int)
     case list([String])
 
-    /// As CONFIG GET prints it.
+    /// The value as CONFIG GET prints it.
     public var text: String {
         switch self {
         case .text(let text): text

@@ -109,7 +109,7 @@ private enum DiskCheck {
 private enum MachineCheck {
     static func run(_ checks: inout CheckList) {
         let descriptors = MachineFacts.descriptorLimit
-        // The default maxclients fits into three quarters of this.
+        // The default maxclients fits into three quarters of 13,500 descriptors, and the node keeps the last quarter.
         checks.add("descriptors", "\(descriptors) may be open in one process", warnIf: descriptors < 13_500)
         let files = MachineFacts.fileSizeLimit
         if files < Int.max { checks.add("file size", "files are limited to \(files) bytes", failIf: files < 1 << 30) }

@@ -39,7 +39,7 @@ struct StrongChoice {
         proposals = MigrationState.Proposals(rawValue: status["proposals"]) ?? .ask
     }
 
-    /// For A2.MIGRATION START.
+    /// The arguments that pass this choice to A2.MIGRATION START.
     var options: [String] {
         keyspaces.flatMap { ["STRONG", $0.declaration] } + (proposals == .ask ? [] : ["PROPOSALS", proposals.rawValue])
     }

@@ -32,7 +32,7 @@ struct LoadResult: Sendable {
     let plan: LoadPlan
     var totals: [LoadCounts]
     let intervals: [LoadInterval]
-    /// As many as the ramp has.
+    /// The results of each step of the ramp; empty without a ramp.
     var steps: [LoadStep] = []
     let errors: [String: Int64]
     let workers: [WorkerReport]

@@ -98,7 +98,7 @@ public struct CatalogTest: Sendable {
         return []
     }
 
-    /// As redis-benchmark names them: counters and strings are different keys.
+    /// The prefix that redis-benchmark gives the keys of this test, so that counters and strings are different keys.
     var keyPrefix: String {
         switch name {
         case "incr", "decr", "incrby": "counter:"

@@ -20,7 +20,7 @@ public struct FailCondition: Sendable, Equatable {
         }
     }
 
-    /// As it was given.
+    /// The condition as the user wrote it.
     public let text: String
     let metric: BenchMetric
     let comparison: Comparison

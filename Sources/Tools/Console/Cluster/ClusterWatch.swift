@@ -55,7 +55,8 @@ final class ClusterWatch {
     /// The user is waiting, so resample differences after one lag interval regardless of cost.
     var isHurried = false
     private var digestRounds = 0
-    /// Never twice in a row, so that it doubles the cost at most.
+    /// Whether the next comparison of digests comes early. That never happens twice in a row, so it at most doubles the
+    /// cost.
     private var looksAgainSoon = false
     private static let digestShare: Int64 = 50
     private static let digestShareAfterEvents: Int64 = 5
@@ -63,7 +64,7 @@ final class ClusterWatch {
     private static let parsingPauseMillisecondsMax: Int64 = 30_000
     private var digestEnded: Int64 = 0
     private var digestTook: Int64 = 0
-    /// As it was when the last comparison ended.
+    /// The events at the end of the last comparison.
     private var comparedEvents: Events?
 
     /// Events that can change agreement: repairs and link changes.

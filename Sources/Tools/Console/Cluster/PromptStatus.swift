@@ -69,7 +69,7 @@ final class PromptStatus {
         let diverged = digests?.count(.diverged) ?? 0
         if diverged > 0 { cells.append("\(diverged) diverged") }
         if cells.isEmpty { cells.append("\(count) nodes") }
-        // Less is normal network delay, and a constantly changing number would distract.
+        // A lag under 100 ms is normal network delay, and a constantly changing number would distract.
         if let lag = reading.lagMaxMilliseconds, lag >= 100 { cells.append("lag" + duration(lag)) }
         if let digests, diverged == 0 { cells.append(digests.count(.inFlight) > 0 ? "in flight" : "equal") }
         return cells
@@ -89,7 +89,7 @@ final class PromptStatus {
         return " " + ViewNumber.duration(milliseconds: max(milliseconds, 0)).filter { $0 != " " }
     }
 
-    /// As much as fits.
+    /// Returns as much of the status as fits into `columns`.
     func text(columns: Int) -> String { Self.text(cells, columns: columns) }
 
     static func text(_ cells: [String], columns: Int) -> String {

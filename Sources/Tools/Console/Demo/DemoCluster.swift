@@ -104,7 +104,7 @@ final class DemoCluster {
         try waitForReplication()
     }
 
-    /// Until the running nodes have each other's earlier writes. No link may be down.
+    /// Waits until the running nodes have each other's earlier writes. No link may be down.
     func waitForReplication() throws(ClientError) {
         let running = nodes.filter(isRunning)
         for node in running { try run([replicationWait], on: node) }

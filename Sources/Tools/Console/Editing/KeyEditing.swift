@@ -64,7 +64,7 @@ struct KeyEditing {
     private mutating func run() throws -> String {
         let text = try file.edit(base.text)
         if text == base.text { return "nothing changed" }
-        // As with git.
+        // An empty file cancels the edit, as it does for a commit message of git.
         if text.isEmpty { return "nothing changed: an empty file ends the edit, and DEL deletes a key" }
         var wanted = try value(of: text)
         while let current = try write(wanted) {

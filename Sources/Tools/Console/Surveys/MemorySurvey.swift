@@ -6,7 +6,7 @@ import A2RESPClient
 
 final class MemorySurvey: Survey {
     private struct Walk {
-        /// Nil after the last key.
+        /// The cursor of the next step, which begins as "0". Nil after the last key.
         var cursor: [UInt8]? = [0x30]
         /// Found, and to be measured with the next step.
         var keys: [[UInt8]] = []

@@ -20,7 +20,7 @@ enum ScreenKey: Equatable {
                 continue
             }
             at += 1
-            // Parameters, then one byte that says which key.
+            // An escape sequence has parameter bytes below 0x40, and then one byte that names the key.
             let start = at
             while at < bytes.count, bytes[at] < 0x40 { at += 1 }
             guard at < bytes.count else { break }

@@ -243,7 +243,7 @@ extension DatabaseKey {
         recordLabel.map { "(\($0))" } ?? "\(database) \(DiffVerb.quoted(key))"
     }
 
-    /// As the tools print it.
+    /// The text that the tools print for this value.
     var shown: String {
         let name = shownName
         if type == .string { return name }

@@ -268,7 +268,7 @@ struct SnapshotComparison {
         for (var place, parts) in streams {
             guard case .collection(_, let sorted) = VisibleValue(.stream, cells: parts) else { continue }
             var elements = ComparedValue.elements(ofStream: sorted)
-            // That form has one position for each group, and would hide what a group has skipped.
+            // The compared form has one position for each group, and would hide the entries that a group has skipped.
             let gapCount = place.key.withView { name -> Int in
                 guard case .found(let cells) = loaded.visit.key(name, database: place.database).peekCollection(.stream)
                 else { return 0 }

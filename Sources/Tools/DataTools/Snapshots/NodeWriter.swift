@@ -50,7 +50,7 @@ final class NodeWriter {
     private(set) var failed = 0
     private(set) var firstError: String?
 
-    /// The node runs this many in under a millisecond, then serves other clients.
+    /// The node runs this many parts in under a millisecond, and then serves other clients.
     private static let partsPerRound = 256
     private static let bytesPerRound = 1 << 20
     private static let retryMillisecondsMax: Int64 = 30_000

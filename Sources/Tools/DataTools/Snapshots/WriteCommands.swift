@@ -122,7 +122,7 @@ enum WriteCommands {
         return (starts.filter { !isGroup($0) } + starts.filter(isGroup)).flatMap { cells[$0...$0 + 1] }
     }
 
-    /// As DUMP would reply.
+    /// Returns the key's payload in the format of DUMP.
     static func payload(of key: VisibleKey) -> [UInt8] {
         switch key.value {
         case .string(let value): value.withView { DumpPayload.make($0).array }

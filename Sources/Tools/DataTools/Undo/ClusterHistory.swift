@@ -18,7 +18,7 @@ final class ClusterHistory {
         let unixMilliseconds: Int64
         let clock: BatchClock
         let isAfterSnapshots: Bool
-        /// The files end before the time. They can add writes to a partition, but not stand for it.
+        /// The files end before the requested time. They can add writes to a partition, but cannot be its only source.
         let endsEarly: Bool
         /// The backup of some member ends early.
         let takesLateWrites: Bool

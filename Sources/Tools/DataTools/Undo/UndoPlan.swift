@@ -15,7 +15,7 @@ struct UndoPlan {
     enum Verdict: Int, CaseIterable {
         case gone, writtenSince, expired, same, tooLarge
 
-        /// As JSON names it.
+        /// The name of the category in JSON output.
         var name: String { ["gone", "written-since", "expired", "same", "too-large"][rawValue] }
     }
 

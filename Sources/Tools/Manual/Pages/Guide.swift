@@ -5,7 +5,7 @@ import A2Guides
 import A2Options
 
 public struct Guide: Sendable {
-    /// That of a reference page begins with "a2-".
+    /// The name of a reference page begins with "a2-".
     public let name: String
     /// In lower case, without a full stop.
     public let summary: String

@@ -103,7 +103,7 @@ struct Incident: Sendable, CustomStringConvertible {
         self.milliseconds = milliseconds
     }
 
-    /// As Swift source.
+    /// The incident as Swift source, so that a failure can be pasted into a test.
     var description: String { "Incident(.\(fault), at: .\(target), milliseconds: \(milliseconds))" }
 }
 

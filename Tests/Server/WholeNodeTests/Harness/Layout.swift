@@ -34,7 +34,7 @@ struct Layout: Sendable {
 }
 
 extension Layout: CustomStringConvertible {
-    /// As Swift source, without the defaults.
+    /// The layout as Swift source, without the fields that have their defaults.
     var description: String {
         var fields: [String] = []
         for (field, standard) in zip(Mirror(reflecting: self).children, Mirror(reflecting: Layout()).children)

@@ -65,7 +65,7 @@ extension SimulatedCluster {
 }
 
 extension SimulatedNode {
-    /// As written, whether synced or not.
+    /// The contents of the node's identity file, whether they are synced or not.
     var identity: Identity? {
         machine.disk.bytes(of: "/data/identity")?.withView { try? IdentityFormat.decode($0, path: "").identity }
     }

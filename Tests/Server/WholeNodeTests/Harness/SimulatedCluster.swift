@@ -77,7 +77,7 @@ final class SimulatedCluster {
     var poisonsTools = false
     /// See `followingRemedies`.
     var isSupervising = false
-    /// It crashes the process of every node.
+    /// The poison crashes the process of every node.
     var poison: Poison? { didSet { for node in nodes { node.process?.poison = poison } } }
     /// The numbers of the calls of `changingPlacement` and of `calmly` that are under way.
     var placementChangeCount = 0
@@ -93,7 +93,7 @@ final class SimulatedCluster {
     var accountCellCount = 0
     /// Whether a database moves from a Redis server and back.
     var hasMigration = false
-    /// That of the keyspace "s", as the log names it.
+    /// The id of the keyspace "s", as the log names it.
     var keyspaceID: String?
     /// The scenario has the fault `fullProcess`.
     var fillsProcess = false
@@ -363,7 +363,7 @@ final class SimulatedCluster {
         var replies: [ReplyValue] = []
         wait {
             replies = client.run(commands)
-            // It has left while the caller was waiting for it.
+            // The node has left the cluster while the caller was waiting for it.
             if !node.isMember, node.isAskedToStop, node.process?.state != .running { return nil }
             return replies.compactMap(\.errorText).first.map { "node \(node.id) fails \(commands[0]): \($0)" }
         }

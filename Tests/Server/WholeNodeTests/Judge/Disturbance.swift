@@ -33,7 +33,7 @@ struct Disturbance {
     enum Kind {
         /// A step of an operator, which lasts until the node is ready or has left.
         case shutdown
-        /// It lasts until the node is ready or has been removed.
+        /// A crash, which lasts until the node is ready or has been removed.
         case crash
         /// The process is paused, or rejects writes for its disk or its clock.
         case outage

@@ -17,7 +17,7 @@ final class MigrationWorkload: ClientWorkload {
         cluster.hasMigration = true
         cluster.readPlacement()
         cluster.ask(cluster[1], start)
-        // As the tool does, before it lets clients come.
+        // Waits until every node knows of the move, as `a2 migrate` does before it lets clients come.
         for node in cluster.members {
             cluster.wait { cluster.ask(node, "A2.MIGRATION STATUS")["phase"]?.text == nil ? "no move begins" : nil }
         }
@@ -90,7 +90,7 @@ final class MigrationWorkload: ClientWorkload {
         let node = cluster.members[0]
         let client = cluster.client(node.id)
         guard cluster.layout.evictionPolicy == nil else { return }
-        // As `a2 migrate --force` does when the node that ran the move is gone.
+        // Another node takes the move over, as `a2 migrate --force` does when the node that ran it is gone.
         if node.id != 1, !status(client).isSwitched { cluster.ask(node, start + " FORCE") }
         repeat { cluster.awaitInQuietEnd { turn(client) } } while !status(client).isSwitched
     }
