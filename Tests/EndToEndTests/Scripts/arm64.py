@@ -1,7 +1,9 @@
 """An emulated arm64 node beside nodes of this machine: arm64.py BINARY NAME.
 
 A2_ARM64_BINARY is the script that .ci/build-arm64 writes."""
-from forwarding import *
+import os
+from forwarding import conversations, replay
+from nodes import Cluster, Node, info, run, until
 
 ARM64 = [os.path.abspath(os.environ.pop("A2_ARM64_BINARY"))]
 

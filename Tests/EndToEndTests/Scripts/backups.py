@@ -1,6 +1,8 @@
 """`a2 backup`, with a directory and with SeaweedFS as the store: backups.py BINARY NAME."""
-import glob, gzip, hmac, http.server, resource, urllib.parse, urllib.request
-from fleet import *
+import glob, gzip, hmac, http.server, json, os, pathlib, resource, shutil, signal, subprocess, threading, time, urllib.parse, urllib.request
+from fleet import spread_cluster, tool
+from machines import machine
+from nodes import BINARY, Cluster, Node, Process, a2, free_port, info, pause, run, until, write
 
 FLAGS = "--backup-log-seconds 1 --log-segment-bytes 1mb"
 LIBRARY = "#!lua name=shop\nredis.register_function('answer', function() return 42 end)"

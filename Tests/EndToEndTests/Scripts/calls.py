@@ -1,9 +1,9 @@
 """The steps of GRPCServerTests that use generated clients: calls.py BINARY NAME."""
-import contextlib, glob, importlib, json, os, signal, subprocess, sys, time
+import contextlib, glob, json, os, signal, subprocess, sys, time
 import grpc
 from google.protobuf import descriptor_pb2
 from grpc_tools import protoc
-from nodes import *
+from nodes import Node, a2, free_port, pause, run, stall_disk, until, write
 
 EARLIER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "earlier")
 Code = grpc.StatusCode
@@ -11,13 +11,15 @@ Code = grpc.StatusCode
 
 def generate():
     """Clients from the earlier systems' definitions, and one from a2's own for Execute."""
+    global a2_pb, a2_rpc, atlas_pb, atlas_rpc, counter_pb, counter_rpc, kv_pb, kv_rpc
     assert a2("generate proto --output own").returncode == 0
     for folder, files in (EARLIER, glob.glob(EARLIER + "/*.proto")), ("own", ["own/a2.proto"]):
         assert protoc.main(["protoc", "-I" + folder, "--python_out=.", "--grpc_python_out=.", *files]) == 0
     sys.path.insert(0, os.getcwd())
-    for name in "counter", "kv", "atlas", "a2":
-        globals()[name + "_pb"] = importlib.import_module(name + "_pb2")
-        globals()[name + "_rpc"] = importlib.import_module(name + "_pb2_grpc")
+    import a2_pb2 as a2_pb, a2_pb2_grpc as a2_rpc
+    import atlas_pb2 as atlas_pb, atlas_pb2_grpc as atlas_rpc
+    import counter_pb2 as counter_pb, counter_pb2_grpc as counter_rpc
+    import kv_pb2 as kv_pb, kv_pb2_grpc as kv_rpc
 
 
 class Served(Node):
@@ -229,8 +231,8 @@ def slow_calls():
     writes = [node.start_call("INCR n") for _ in range(10)]
     blocked(10)
     assert node.execute("GET n").nil and not any(write.done() for write in writes)
-    for write in writes[:3]:
-        write.cancel()
+    for call in writes[:3]:
+        call.cancel()
     blocked(7)
     node.call("CLIENT UNPAUSE")
     assert sorted(write.result(40).integer for write in writes[3:]) == list(range(1, 8))
@@ -274,15 +276,15 @@ def grpcurl():
     for number, tls in (1, False), (2, True):
         node = Served("", tls, number)
 
-        def run(*words, data=None):
+        def ask(*words, data=None):
             flags = (["-cacert", "certificates/ca.crt"] if tls else ["-plaintext"]) + (["-d", json.dumps(data)] if data else [])
             return subprocess.run(["grpcurl", *flags, f"localhost:{node.grpc_port}", *words], capture_output=True, text=True, check=True).stdout
 
-        assert len(run("list").split()) == 7 and "stream .atlas.ScanResponse" in run("describe")
-        assert json.loads(run("counter.v1.CounterService/IncrBy", data={"key": "n", "amount": 2})) == {"value": "2"}
-        assert json.loads(run("kv.KeyValue/Get", data={"key": "n"}))["value"] == "2"
-        assert json.loads(run("a2.v1.Redis/Execute", data={"arguments": ["UElORw=="]})) == {"status": "PONG"}
-        assert json.loads(run("grpc.health.v1.Health/Check")) == {"status": "SERVING"}
+        assert len(ask("list").split()) == 7 and "stream .atlas.ScanResponse" in ask("describe")
+        assert json.loads(ask("counter.v1.CounterService/IncrBy", data={"key": "n", "amount": 2})) == {"value": "2"}
+        assert json.loads(ask("kv.KeyValue/Get", data={"key": "n"}))["value"] == "2"
+        assert json.loads(ask("a2.v1.Redis/Execute", data={"arguments": ["UElORw=="]})) == {"status": "PONG"}
+        assert json.loads(ask("grpc.health.v1.Health/Check")) == {"status": "SERVING"}
 
 
 run(globals())

@@ -1,5 +1,5 @@
 """JSON documents and streams on real nodes: documents.py BINARY NAME."""
-from nodes import *
+from nodes import Cluster, Node, a2, info, run, until
 
 EDITED = b'{"a":[2,3],"n":3.5,"s":"xy","new":{"b":null}}'
 

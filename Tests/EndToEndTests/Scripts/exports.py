@@ -1,12 +1,12 @@
 """One fixture with every type and system record, on CRDT or spread keys and on strong ones, passes through every export.
 
 A debug build keeps all values in the tier. In any other the fixture stays in memory."""
-import subprocess
+import contextlib, os, subprocess
 
 from backups import await_backup, moment
 from fleet import tool
 from moving import Move, Redis
-from nodes import *
+from nodes import Client, Node, a2, info, run, until
 
 FAR = 4_000_000_000
 LIBRARY = "#!lua name=shop\nredis.register_function('answer', function() return 42 end)"

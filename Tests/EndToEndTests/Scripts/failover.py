@@ -1,8 +1,10 @@
 """The guide failover with the real redis-py and HAProxy: the application's node fails in seven ways, and returns.
 
 Part of .ci/nightly. It needs redis[circuit-breaker] from PyPI. Further arguments select faults."""
-import itertools, logging, pathlib, shutil, textwrap, threading
-from machines import *
+import contextlib, itertools, logging, os, pathlib, re, shutil, signal, sys, textwrap, threading, time
+import redis
+from machines import machine, set_links
+from nodes import Process, a2, free_port, run, until, write
 
 OUTAGE_SECONDS_MAX = 5
 NAMES = ["eu", "us", "ap"]

@@ -1,6 +1,8 @@
 """Node keys, rotations, cluster settings, the audit log and undo from another machine: fleet.py BINARY NAME."""
-import json, pathlib, shutil, threading
-from machines import *
+import json, os, pathlib, shutil, socket, threading, time
+import redis
+from machines import cluster, machine
+from nodes import Client, Cluster, Node, a2, info, run, until, write
 
 SECRETS = "password", "peer-secret", "certificates"
 

@@ -1,8 +1,9 @@
 """Clients of a cluster that spreads its data: forwarding.py BINARY NAME.
 
 `commands` is part of every test run. With one copy no delay can change a home. The others run in .ci/nightly."""
-import glob, json, re, threading, time, urllib.request
-from nodes import *
+import glob, json, os, re, signal, socket, subprocess, sys, threading, time, urllib.request
+import redis
+from nodes import BINARY, Client, Cluster, Node, cleanup, free_port, info, pause, run, stall_disk, until, write
 
 TRANSCRIPTS = os.path.abspath(os.path.join(__file__, "../../../Transcripts"))
 sys.path.append(TRANSCRIPTS)

@@ -1,7 +1,7 @@
 """The steps of GRPCServerTests that write HTTP/2 frames by hand: frames.py BINARY NAME."""
 import contextlib, random, socket, struct
 import hpack
-from nodes import *
+from nodes import Node, cleanup, free_port, run, seeds, until
 
 DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY, WINDOW, CONTINUATION = 0, 1, 3, 4, 6, 7, 8, 9
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"

@@ -1,6 +1,7 @@
 """Runs the sessions of one guide, as `a2 help NAME` prints them: guides.py BINARY NAME. See Sources/Tools/README.md."""
-import re, sys, time
-from machines import *
+import os, re, sys, tempfile, time
+from machines import cluster, machine, machines, set_links
+from nodes import POISON, a2, poisoned, run, start_redis, until
 
 # Texts of the guide that stand for something else in this run, such as "old:6379". An event may add some.
 replacements = {}

@@ -1,8 +1,8 @@
 """Stages incidents on real nodes, and checks that every display gives the same code: health.py BINARY NAME.
 
 The gate runs a few, without a bound on time. `incidents` and `healthy_load` are part of .ci/nightly."""
-import json, pathlib, re, resource, shutil, signal, tarfile, threading, timeit, urllib.request
-from nodes import *
+import contextlib, json, os, pathlib, re, resource, shutil, signal, socket, subprocess, tarfile, threading, time, timeit, urllib.request
+from nodes import BINARY, Client, Cluster, Node, SECONDS, a2, cleanup, free_port, info, run, start_redis, until, write
 
 DETECTION_SECONDS_MAX = 15
 

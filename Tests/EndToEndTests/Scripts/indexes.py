@@ -1,6 +1,6 @@
 """Search indexes on real nodes: indexes.py BINARY NAME."""
 import struct
-from nodes import *
+from nodes import Cluster, a2, info, run, start_redis, until
 
 CREATE = "FT.CREATE i PREFIX 1 d: SCHEMA t TEXT g TAG n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 COUNT = 60

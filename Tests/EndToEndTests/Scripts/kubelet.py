@@ -1,7 +1,7 @@
 """A Kubernetes of one machine, in the namespaces of `debian_tree.run_isolated`. It changes no setting of the host."""
-import json, resource
-from debian_tree import *
-from nodes import *
+import json, os, resource, subprocess
+from debian_tree import base_tree, sh, skip, swift_libraries
+from nodes import BINARY, Process, until, write
 
 BRIDGE = "10.88.0.1"
 # The address of the service `kubernetes`. It is on the bridge too, so that no kube-proxy is needed.

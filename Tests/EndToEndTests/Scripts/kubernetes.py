@@ -1,6 +1,9 @@
 """Runs the chart on a real kubelet, under load: kubernetes.py BINARY. Exits with 77 if this machine cannot."""
-import itertools, threading
-from kubelet import *
+import contextlib, itertools, json, os, ssl, subprocess, threading, time
+import redis
+from debian_tree import require, run_isolated, sh
+from kubelet import BRIDGE, start_kubernetes, succeeds
+from nodes import BINARY, until, write
 
 VALUES = {
     "image": "localhost/a2:test", "copies": 2, "zones": 1, "threads": 1, "maxmemory": "200mb",

@@ -1,6 +1,6 @@
 """Compares patches of a large string in transactions and in aborted scripts with a model: large_strings.py BINARY patches."""
 import random
-from nodes import *
+from nodes import Cluster, run, until
 
 ABORTED = """redis.call('SETRANGE', KEYS[1], 5, 'lost') redis.call('APPEND', KEYS[1], 'lost') redis.call('SETBIT', KEYS[1], 9, 1)
 redis.call('GET', KEYS[1]) redis.call('SETRANGE', KEYS[1], 7, 'too') while true do end"""

@@ -1,7 +1,7 @@
 """The steps of LoginPoolTests: logins.py BINARY NAME."""
 import contextlib, os, select, signal, socket, ssl
 import frames
-from nodes import *
+from nodes import BINARY, Client, Node, cleanup, free_port, pause, run, trusting, until, write
 
 UNFINISHED_REQUEST = b"*10\r\n" + (b"$16000\r\n" + b"x" * 16000 + b"\r\n") * 9
 CLIENT_PORTS = "plain", "tls", "unix", "sentinel", "http", "grpc"

@@ -1,6 +1,6 @@
 """Machines for `a2 cluster`: each is a directory with its own configuration, data and ports, on loopback."""
-import os, re, signal, subprocess
-from nodes import *
+import contextlib, os, re, signal, subprocess
+from nodes import BINARY, cleanup, free_port, until
 
 machines = {}
 

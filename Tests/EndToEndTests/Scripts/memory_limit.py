@@ -3,8 +3,9 @@
 In the first two, three nodes take unpaced writes of all types with drifting sizes, and have slow readers, scripts, an index and a strong
 keyspace. They go through a snapshot, a backup, kill -9, a network partition, a member's absence and a join. A few keys of
 every size stay hot, so that eviction alone empties no span. A2_SECONDS sets the length of the run."""
-import collections, itertools, pathlib, random, re, threading
-from nodes import *
+import collections, contextlib, itertools, os, pathlib, random, re, socket, threading, time
+import redis
+from nodes import Client, Cluster, Node, Process, SECONDS, info, run, until
 
 seconds = SECONDS or 1200
 LIMIT_MB = 1024

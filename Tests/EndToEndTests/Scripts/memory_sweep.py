@@ -2,8 +2,8 @@
 
 The calls are derived from COMMAND DOCS, so a new command is included by itself. The kernel's peak of the resident
 memory is the truth, and what the node says that it has granted is the claim."""
-import json, pathlib, re
-from nodes import *
+import contextlib, json, os, pathlib, re, socket, sys
+from nodes import Cluster, Node, info, run, until, write
 
 ELEMENTS = int(os.environ.get("ELEMENTS", 300_000))
 # Allocators take memory in pieces of 2 MB, and a command needs no grant for its first 4 MB.

@@ -87,8 +87,8 @@ def users():
     port = free_port()
     files = os.path.abspath("certificates")
     rules = "on >pass ~shop:* +@all -@admin"
-    source = Redis(f"tls-port {port}", f"tls-cert-file {files}/localhost.crt", f"tls-key-file {files}/localhost.key",
-                   "tls-auth-clients no", f"user shop {rules}", password="secret")
+    Redis(f"tls-port {port}", f"tls-cert-file {files}/localhost.crt", f"tls-key-file {files}/localhost.key",
+          "tls-auth-clients no", f"user shop {rules}", password="secret")
     move = Move(f"rediss://:secret@127.0.0.1:{port}", 2, f"{PATIENT} --tls-replication-ca-cert-file {files}/ca.crt",
                 f"--watch 0 --cacert {files}/ca.crt")
     node = move.nodes[1]

@@ -6,7 +6,7 @@ or one that refuses the commands that hosted services do.
 Each of its three instances has a Django process, a Celery worker and a Sidekiq worker. A request uses a session, the
 cache and a lock of redis-py, and enqueues a Celery task. Needs Debian's ruby-sidekiq, and django and celery[redis] from PyPI.
 """
-import collections, os, re, sys, time
+import collections, re, sys, time
 
 from moving import Move, Redis, start_under_sentinel
 from nodes import Process, run, until, write

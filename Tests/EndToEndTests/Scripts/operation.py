@@ -1,7 +1,7 @@
 """The steps of DeploymentTests: operation.py BINARY NAME."""
 import http.client, json, os, pathlib, re, socket, subprocess
 import redis
-from nodes import *
+from nodes import BINARY, Client, Node, SHIMS, a2, free_port, run, start_redis, trusting, until, write
 
 PAGES = pathlib.Path(__file__).resolve().parents[3] / "man"
 

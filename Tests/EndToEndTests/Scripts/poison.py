@@ -1,6 +1,6 @@
 """Real crashes: their last words, the end of a loop of them, and its remedy. poison.py BINARY NAME"""
-import glob, re, struct, threading
-from nodes import *
+import glob, os, re, signal, struct, threading, time
+from nodes import Client, Cluster, Node, POISON, Process, a2, poisoned, run, until
 
 
 def remedy(node):

@@ -3,8 +3,9 @@
 SOCKET is the Unix socket of a server with that module, whose data is deleted. Debian has no such server, so this is in
 neither the gate nor the nightly. Each difference is reduced to a shortest query. The documents and queries avoid the
 differences that a2-guide-search(7) describes, and a query that either server refuses does not count."""
-import random
-from nodes import *
+import random, sys
+import redis
+from nodes import Node, run, seeds
 
 UNINFLECTED = "ran dog red read reader blue 7 42 x1 über".split()
 CONTENT = UNINFLECTED + "run runs running quick quickly fox foxes lazy".split()

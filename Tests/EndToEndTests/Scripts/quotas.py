@@ -1,6 +1,6 @@
 """Quotas on real nodes. A judge counts an admission only for the time between its request and its reply."""
-import pathlib, threading
-from nodes import *
+import pathlib, signal, subprocess, sys, threading, time
+from nodes import BINARY, Client, Node, a2, run, until
 
 PAGE = pathlib.Path(__file__).resolve().parents[3] / "Sources/Tools/Guides/a2-replication.md"
 

@@ -1,6 +1,6 @@
 """Records and reads the samples of a format level: samples.py BINARY record | read | unconverted. See Tests/Samples/README.md."""
-import json, pathlib, re, select, shutil, tarfile, threading
-from nodes import *
+import contextlib, json, os, pathlib, select, shutil, socket, subprocess, tarfile, threading, time
+from nodes import BINARY, Node, a2, cleanup, free_port, run, until, write
 
 TESTS = pathlib.Path(__file__).resolve().parents[2]
 FLAGS = "--cluster samples --copies 1 --log-segment-bytes 1mb"

@@ -1,6 +1,6 @@
 """The steps of SecurityTests: security.py BINARY NAME."""
 import contextlib, os, random, select, shutil, signal, socket, ssl, subprocess, threading
-from nodes import *
+from nodes import BINARY, Client, Node, a2, run, seeds, start_redis, trusting, until, write
 
 SECRETS = ["0123456789abcdef-one\n", "0123456789abcdef-two\n"]
 

@@ -3,8 +3,8 @@
 Three regions write keys of all types with short TTLs, and never the same name for long. The nodes keep no history for
 undo, which by default grows for a day. A strong keyspace compacts its log every 64 MB, so its values are sized for eight
 compactions in the run: with fewer, one cycle would look like growth. A2_SECONDS sets the length of the run."""
-import pathlib
-from nodes import *
+import contextlib, os, pathlib, time
+from nodes import Client, Cluster, SECONDS, run, until
 
 seconds = SECONDS or 3600
 FLAGS = "--snapshot-keep-hours 0 --snapshot-after-bytes 4mb --log-segment-bytes 1mb"

@@ -1,6 +1,6 @@
 """The steps of SwitchingTests: switching.py BINARY NAME. Well-known ports are replaced by free ones."""
 import collections, json, os, re, socket, subprocess, urllib.error, urllib.request
-from nodes import *
+from nodes import BINARY, Client, Node, Process, a2, free_port, run, until, write
 
 EARLIER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "earlier")
 ports = collections.defaultdict(free_port)

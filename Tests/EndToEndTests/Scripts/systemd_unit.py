@@ -1,6 +1,7 @@
 """Runs the generated unit in a Debian under systemd-nspawn: systemd_unit.py BINARY. Exits with 77 if this machine cannot."""
-from debian_tree import *
-from nodes import *
+import os, subprocess
+from debian_tree import base_tree, image_packages, require, run_isolated, sh, skip, swift_libraries
+from nodes import BINARY, Process, until
 
 
 def boot():

@@ -1,6 +1,6 @@
 """Nodes with more data than memory: tier.py BINARY NAME."""
-import hashlib, types
-from nodes import *
+import hashlib, os, socket, subprocess, time, types
+from nodes import Client, Cluster, Node, Process, RUNS, a2, cleanup, free_port, info, run, stall_disk, start_redis, until, write
 
 TIER = "--tier-dir tier{number} --tier-size 64mb --maxmemory 8mb"
 KEY_COUNT = 6000

@@ -1,7 +1,8 @@
 """The steps of GuideTests for `a2 cluster`, named connections and `a2 demo`: toolkit.py BINARY NAME."""
-import hashlib, http.client, json, pathlib, stat
+import hashlib, http.client, json, os, pathlib, re, signal, stat, subprocess, time
 from xml.etree import ElementTree
-from machines import *
+from machines import cluster, machine, set_links
+from nodes import BINARY, Client, Node, run, until, write
 
 
 def tokens():

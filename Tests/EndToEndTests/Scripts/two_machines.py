@@ -1,6 +1,7 @@
 """The guide two-machines with a real HAProxy: either machine is killed under load, and returns. Part of .ci/nightly."""
-import itertools, textwrap, threading
-from machines import *
+import itertools, re, textwrap, threading, time
+from machines import cluster
+from nodes import Client, Process, a2, free_port, run, until, write
 
 
 def start_haproxy(hosts):

@@ -2,8 +2,11 @@
 
 The newer release is BINARY, which in a debug build stands in for the next one. The older release is A2_OLDER_BINARY,
 or else BINARY as it is."""
-import json, pathlib, struct, threading
-from backups import *
+import json, os, pathlib, struct, subprocess, threading, time
+import redis
+from backups import await_backup, moment
+from fleet import tool
+from nodes import BINARY, Client, Cluster, Node, a2, info, run, until
 
 OLDER = [os.path.abspath(os.environ.get("A2_OLDER_BINARY", BINARY))]
 NEWER = ["env", "A2TEST_NEXT_RELEASE=1", BINARY]
