@@ -293,7 +293,7 @@ extension EndToEnd {
             1 inspect digest --node NODE --node OTHER
             """
 
-        /// The same for each of several.
+        /// Rows in the form of `table`, each of which applies to every one of several subcommands.
         private static let patterns: [(names: String, rows: String)] = [
             (
                 "snapshot+status snapshot+verify inspect+snapshot",

@@ -134,7 +134,7 @@ extension Cluster {
         if plan.hasQuotas { renewLease(index) }
         let entries = node.core.takeEntries()
         if entries.isEmpty { return }
-        // So may an amendment.
+        // An amendment may have a later stamp than the lease too, so the lease is renewed for it.
         let latest = node.core.sent[node.framesRead...].map(\.header.stamp.unixMilliseconds).max()
         if let latest, latest > (slots[index].disk?.leaseMilliseconds ?? .max) { renewLease(index) }
         noteName(index, node)

@@ -75,7 +75,7 @@ extension Trait where Self == TestLane {
     /// For tests that compute for long, such as those that run many seeds.
     public static var longRunning: TestLane { TestLane(threads: .longRunning) }
 
-    /// As `blocking`, for the few such tests that are in the short suite.
+    /// The lane of the few blocking tests that are in the short suite.
     public static var smoke: TestLane { TestLane(threads: .blocking, isInShortSuite: true) }
 }
 

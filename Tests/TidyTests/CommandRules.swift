@@ -110,7 +110,7 @@ struct ArgumentSyntax: Equatable {
 }
 
 enum CommandRules {
-    /// Those with handlers, and the one that they share.
+    /// The modules that have command handlers, and the one that they share.
     static let modules: Set = ["Commands", "KeyCommands", "CollectionCommands", "AdminCommands"]
 
     static let groups: Set<String> = [

@@ -173,7 +173,7 @@ final class KeyspaceOwner {
     func maintain(sweeps: Bool) -> Bool {
         if state.isClosed { return false }
         converting { transfers.review(runner) }
-        // These writes would miss the copy.
+        // A conversion that is past copying allows no background writes, because its copy would miss them.
         guard state.conversion.phase == .serving || state.conversion.phase == .copying else { return false }
         if state.partition.pointee.hasAmendments {
             state.partition.pointee.writeAmendments(&runner.context.pointee)

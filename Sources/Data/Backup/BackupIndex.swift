@@ -102,7 +102,7 @@ public struct BackupIndex: Sendable {
     var milestones: [(number: Int, untilUnixMilliseconds: Int64)] = []
     /// See `LiveDirectory.keyspaceSnapshots`.
     var keyspaceSnapshots: [String: UInt64] = [:]
-    /// Those of the last observation; see `BackupScope.endedKeyspaces`.
+    /// The keyspaces that had ended at the last observation; see `BackupScope.endedKeyspaces`.
     var endedKeyspaces: [String] = []
     private var authenticated = (text: "", code: "")
 

@@ -61,7 +61,7 @@ public struct BackupTimeline {
         let unixMilliseconds: ClosedRange<Int64>
     }
 
-    /// Those of one node are in the order in which it began them.
+    /// The backups of one node are in the order in which it began them.
     public let backups: [BackupIndex]
     /// The first fork of each node. No later time is restorable, because only the operator knows which side is right.
     public private(set) var forks: [BackupFork] = []

@@ -96,7 +96,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
         if change != 0 { data.add(change, ordering: .relaxed) }
     }
 
-    /// As of the last upkeep.
+    /// The totals of all arenas at the last upkeep.
     public var arenas: ArenaStatistics { arenaTotals.withLock { $0 } }
 
     /// The caller holds the partition's lock.

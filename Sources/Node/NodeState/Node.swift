@@ -114,7 +114,7 @@ public final class Node: Sendable {
     public var shutGate: WriteGate? { gates.withLock { $0.first?.gate } }
     /// The same for the node's own writes and those of the system databases, which continue while it follows a Redis.
     public var systemGate: WriteGate? { gate(before: .following) }
-    /// The same without the disk's reason.
+    /// Like `systemGate`, but it ignores the reason that the disk gives.
     public var writeGate: WriteGate? { gate(before: .disk) }
 
     /// The first reason that concerns this node alone. All nodes can have a full disk or a wrong clock at once.

@@ -312,7 +312,7 @@ extension RDBCollectionForm {
         }
     }
 
-    /// The same as Valkey reads it since 9.0.
+    /// Appends a hash in which some fields have deadlines, in the form that Valkey reads since 9.0.
     public static func append(
         valkeyFields parts: [[UInt8]], _ deadlines: [[UInt8]: Int64], to output: inout ByteBuffer
     ) {

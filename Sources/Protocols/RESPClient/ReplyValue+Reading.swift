@@ -22,7 +22,7 @@ extension ReplyValue {
         }
     }
 
-    /// The same as text, invalid UTF-8 replaced.
+    /// The result of `bytes` as text, with invalid UTF-8 replaced.
     public var text: String? { bytes.map { String(decoding: $0, as: UTF8.self) } }
 
     /// An integer, or a string or double that is one.

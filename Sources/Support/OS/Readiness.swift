@@ -56,7 +56,7 @@ public struct Readiness: Sendable {
         return Int32(ready.count { $0 != 0 })
     }
 
-    /// The same for one descriptor.
+    /// Waits until one descriptor is ready, or the timeout has passed.
     public static func wait(
         _ descriptor: Int32, reading: Bool = true, writing: Bool = false, timeoutMilliseconds: Int
     ) -> Outcome {

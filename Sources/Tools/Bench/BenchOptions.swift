@@ -14,7 +14,7 @@ public struct BenchOptions: Sendable {
     public var verb = Verb.run
     /// The arguments after the verb: a command to send, or files.
     public var operands: [String] = []
-    /// As given, for reports.
+    /// The flags as the user gave them, for reports.
     public var given: [(name: String, value: String)] = []
 
     var targets: [LoadTarget] = []

@@ -52,7 +52,7 @@ public struct CommandTemplate: Sendable, Equatable {
         }
     }
 
-    /// That of the last command, whose reply is the request's.
+    /// The name of the last command, whose reply is the request's.
     public var commandName: String { commandNames[commands.count - 1] }
 
     public var usesLifetime: Bool { commands.joined().joined().contains(.lifetime) }

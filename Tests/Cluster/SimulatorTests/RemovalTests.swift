@@ -40,7 +40,7 @@ import Testing
             desk.pass(300)
         }
         #expect(gate(desk) == "" && !desk.hasKeptMembers)
-        // Nor does it spread the word.
+        // The node does not pass the news on to its other peer either.
         #expect(try desk.heard(third) { if case .members = $0 { true } else { nil } }.isEmpty)
         desk.say(try Self.end(of: desk, status), third)
         desk.turn()

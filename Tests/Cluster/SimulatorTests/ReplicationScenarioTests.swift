@@ -84,7 +84,7 @@ import Testing
             scenario.pass(2000)
             scenario.crash(0)
             scenario.cluster.slots[0].clock.skewMilliseconds -= 20_000
-            // As if the disk had stalled when more was to be reserved.
+            // Shortens the lease, as if the disk had stalled when it was to be renewed.
             scenario.cluster.slots[0].disk?.leaseMilliseconds -= 5000
             scenario.cluster.slots[0].disk?.moments = []
             scenario.pass(10)

@@ -134,7 +134,7 @@ import Testing
         return entry
     }
 
-    /// As its disk may have it, or a clock that was wrong for a moment.
+    /// Such a stamp may come from the node's disk, or from a clock that was wrong for a moment.
     @Test("A node that would write decades ahead takes no writes, and names the remedy")
     func ownStamps() throws {
         let desk = try Desk()

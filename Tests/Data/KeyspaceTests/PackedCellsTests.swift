@@ -263,7 +263,7 @@ private struct Fuzzer: ~Copyable {
         try #require(places == [start, model.count { $0.name.lexicographicallyPrecedes(absent) }])
     }
 
-    /// As `PreparedStore` does it.
+    /// Stages collections in the way that `PreparedStore` does.
     mutating func stage() throws {
         for _ in 0..<20 {
             var cell = newCell()

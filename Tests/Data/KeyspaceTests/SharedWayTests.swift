@@ -174,7 +174,7 @@ extension Partition {
                 }
                 what = "settling"
             case 1:
-                // As after a restart.
+                // The clocks jump ahead, as they do to the lease after a restart.
                 let tick = UInt64(now + 150 - Stamp.epochMilliseconds) << Stamp.counterBits
                 for cluster in clusters { cluster.members[member].partition.pointee.causal.raiseFence(tick: tick) }
                 what = "stamps that lead at \(member)"

@@ -96,7 +96,7 @@ extension CommandGenerator {
         }
     }
 
-    /// The same for bits, of which eight times as many fit.
+    /// Returns an offset as `writeOffset` does, but in bits, of which eight times as many fit.
     mutating func bitOffset() -> [UInt8] {
         switch random.below(100) {
         case 0: oddNumber()

@@ -8,17 +8,17 @@ extension Step {
         // Its parser of doubles refuses hexadecimal numbers and leading spaces.
         if words.contains(where: { ["0X10", " 1", "(0X10", "( 1"].contains($0) }) { return true }
         return switch words.first {
-        // The oracle omits the error for a wrong password while earlier replies are unsent.
+        // Redis 8.0 omits the error for a wrong password while earlier replies are unsent.
         case "AUTH", "HELLO": zip(words, words.dropFirst().dropLast()).contains { $0 == "AUTH" && $1 != "DEFAULT" }
         // The arity of GETKEYS and GETKEYSANDFLAGS is -3, and WAIT has the flag `blocking`.
         case "COMMAND":
             words.dropFirst().contains {
                 $0.hasPrefix("COMMAND") || $0 == "WAIT" || $0.hasPrefix("GETKEYS") && words.count == 3
             }
-        // It refuses an empty cursor.
+        // Redis 8.0 refuses an empty cursor.
         case "SCAN", "HSCAN", "SSCAN", "ZSCAN": words.contains("")
         case "LREM": words.contains("\(Int64.min)")
-        // The oracle keeps a key whose deadline overflows.
+        // Redis 8.0 keeps a key whose deadline overflows.
         case "RESTORE": words.count > 2 && words[2].count > 18
         default: false
         }

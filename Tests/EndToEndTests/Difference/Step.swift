@@ -95,9 +95,9 @@ enum Comparison: Sendable {
     case numbers
     /// Integers that may differ by this much; negative ones (no key, no deadline) must be equal.
     case near(Int64)
-    /// The same wire types all the way down, whatever the contents.
+    /// The replies must have the same wire types at every level, whatever their contents.
     case shape
-    /// The same wire type at the top.
+    /// The replies must have the same wire type at the top level.
     case type
     /// embstr and raw are one answer.
     case encoding

@@ -17,7 +17,7 @@ import Testing
         return NodeHarness(settings: settings, databaseCount: Limits.storedDatabases)
     }
 
-    /// It has a set of 12 MB.
+    /// Returns a node that has a set of 12 MB.
     private func nodeWithSet() -> NodeHarness {
         let harness = node()
         for number in 0..<120 { _ = harness("SADD", "set", "\(number)" + String(repeating: "x", count: 100_000)) }

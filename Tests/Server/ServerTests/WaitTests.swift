@@ -52,7 +52,7 @@ import Testing
         var reply: Reply?
         let taken = try secondsTaken { reply = try client.call("WAIT", "2", "200") }
         #expect(reply == .integer(1))
-        // Not at the next tick of the loop, but when it is over.
+        // The reply comes when the timeout ends, and not at the loop's next tick.
         #expect(taken >= 0.199 && isTimely(taken < 0.28))
         #expect(try client.call("WAITAOF", "0", "1", "10") == .array([.integer(0), .integer(0)]))
         #expect(waiting(node, 0))

@@ -216,7 +216,7 @@ private let regions = Layout(regions: [1, 1, 1])
         }
     }
 
-    /// It takes minutes, so it runs only with A2_RUNS.
+    /// This test takes minutes, so it runs only with A2_RUNS.
     @Test(
         "A crash in any phase loses no write, and leaves one side writable", .enabled(if: Search.runs != nil),
         arguments: Victim.allCases)

@@ -78,7 +78,7 @@ extension Mesh {
         return (status, try #require(value as? [String: Any], "\(text)"))
     }
 
-    /// The same by the program itself.
+    /// Runs a line of the console in a process of the real binary.
     func program(_ line: String, _ flags: String...) throws -> (exit: ChildProcess.Exit, text: String) {
         let node = ["console", "--node", "127.0.0.1:\(nodes[0].port)"]
         let result = try ChildProcess.run(try TestEnvironment.a2Binary(), node + flags + ["-c", ":" + line])

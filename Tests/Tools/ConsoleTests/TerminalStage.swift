@@ -54,7 +54,7 @@ final class TerminalStage {
         try terminal.wait(for: text, seconds: seconds)
     }
 
-    /// As terminals send what is pasted.
+    /// Types the text between the markers of a bracketed paste, as a terminal sends it.
     func paste(_ text: String) throws { try terminal.type("\u{1B}[200~" + text + "\u{1B}[201~") }
 
     func connect() throws -> RESPClient { try RESPClient(port: port, timeoutSeconds: 40) }

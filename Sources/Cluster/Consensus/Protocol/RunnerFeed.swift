@@ -38,7 +38,7 @@ final class RunnerFeed {
     /// The commit index when loading began.
     private var loadTarget = 0
     private var isPaused = false
-    /// Those of the last `noteVoters`.
+    /// The nodes that the last call of `noteVoters` has named.
     private var voterNodes: [UInt8] = []
 
     init(_ log: VoterLog) { self.log = log }

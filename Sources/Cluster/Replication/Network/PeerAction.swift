@@ -49,7 +49,7 @@ public enum PeerAction: Sendable {
 public enum TunnelEnd: Sendable {
     /// The host dials it, and copies bytes between the two connections.
     case address(PeerAddress)
-    /// The same with a link that the network has forgotten.
+    /// The host copies bytes between the connection and this link, which the network has forgotten.
     case link(Int)
     /// The host starts afresh on the connection, as if it had accepted it.
     case thisNode

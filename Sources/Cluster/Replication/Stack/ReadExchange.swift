@@ -18,7 +18,7 @@ final class ReadExchange<Locking: PartitionLocking>: PeerProtocol {
     private var hasNewHolder = false
     private var dueMilliseconds = Int64.min
 
-    /// The relay has no timer: nodes evict only while they write, and writes cause turns.
+    /// The exchange has no timer: nodes evict only while they write, and writes cause turns.
     private static var intervalMilliseconds: Int64 { 100 }
     private static var roundSecondsMax: Int { 60 }
     private static var messageBytesMax: Int { 32 << 10 }

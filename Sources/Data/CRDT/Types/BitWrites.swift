@@ -7,7 +7,7 @@ struct BitWrites {
 
     /// Where each page begins in `pairs`, by its number.
     private var pages: [Int: Int] = [:]
-    /// As in `PatchOperation.overwriteBits`.
+    /// The written bits, in the encoding of `PatchOperation.overwriteBits`.
     private var pairs: [UInt8] = []
 
     mutating func add(_ operation: PatchOperation) {

@@ -109,7 +109,7 @@ public enum HyperLogLog {
         return areValid
     }
 
-    /// The same raises with each register once.
+    /// Returns an equivalent list of raises in which each register appears once, with its highest value.
     static func highest(of raised: [UInt8]) -> [UInt8] {
         var highest: [Int: UInt8] = [:]
         forEachRaised(raised) { highest[$0] = max(highest[$0] ?? 0, $1) }

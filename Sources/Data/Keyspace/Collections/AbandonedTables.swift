@@ -117,7 +117,7 @@ extension CollectionList {
 }
 
 extension Entry {
-    /// The same for the entry of a collection.
+    /// Frees what the entry of a collection has outside its partition's arena.
     func releaseCollection(_ pages: PageSource) {
         if hasRecord { pages.coldStore?.operations.release(Stub(self).id) }
         if !isClosed { AbandonedTables.Item(cells: collection.destroy()).releaseOwned(pages) }

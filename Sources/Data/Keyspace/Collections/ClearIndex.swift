@@ -19,7 +19,7 @@ extension UnsafeMutablePointer<Collection> {
     @inline(never)
     func addToClearIndex(_ hash: UInt64) {
         guard let index = pointee.clearIndex else { return }
-        // These writes have amortized another scan.
+        // After this many writes, scanning the collection again costs less than keeping the index.
         if index.pointee.unsorted.count + index.pointee.plain.count > 3 * pointee.storage.count {
             return forgetClearIndex()
         }

@@ -230,7 +230,7 @@ extension UnsafeMutablePointer<CollectionStorage> {
     /// The table of the cells that are not packed, with which the storage begins.
     var looseCells: UnsafeMutablePointer<Table> { UnsafeMutableRawPointer(self).assumingMemoryBound(to: Table.self) }
 
-    /// The reverse, for a table that is not a database's.
+    /// Returns the storage that owns a table. The table must not be a database's.
     init(owning table: UnsafeMutablePointer<Table>) {
         self = UnsafeMutableRawPointer(table).assumingMemoryBound(to: CollectionStorage.self)
     }

@@ -70,7 +70,7 @@ extension UnsafeMutablePointer<Collection> {
         unorder(entry, &ownedBytes)
     }
 
-    /// The same for an entry that is about to be freed.
+    /// Removes an entry that is about to be freed from the order.
     @inline(__always)
     func unorder(_ entry: Entry, _ ownedBytes: inout Int) {
         guard let order = pointee.order, entry.isOrdered else { return }

@@ -53,7 +53,7 @@ extension KeyHandle {
             table.pointee.setGone(any, true)
             // The end of the next frame keeps the flag only if the collection had expired by this time.
             partition.pointee.sweep.lookedMilliseconds = nowMilliseconds
-            // So that the next reader need not search for a survivor again.
+            // Flags the expired elements, so that the next reader need not search for a survivor again.
             _ = flagExpiredElements(of: collection)
         }
         return nil

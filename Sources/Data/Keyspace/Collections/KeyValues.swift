@@ -48,7 +48,7 @@ struct KeyValues {
         anyCollection.flatMap { shownOwner($0.entry, at: unixMilliseconds) }
     }
 
-    /// The same, given the entry of any of the key's collections.
+    /// Returns the entry of the collection that readers see at a time, given the entry of any of the key's collections.
     @inline(__always)
     func shownOwner(_ owner: Entry, at unixMilliseconds: Int64) -> Entry? {
         if owner.isClosed { return owner.isExpired(at: unixMilliseconds) ? nil : owner }

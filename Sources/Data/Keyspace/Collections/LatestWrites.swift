@@ -49,7 +49,7 @@ extension UnsafeMutablePointer<Collection> {
     @inline(never)
     private func addToLatestWrites(_ hash: UInt64) {
         guard let writes = pointee.latestWrites else { return }
-        // These writes have amortized another scan.
+        // After this many writes, scanning the collection again costs less than keeping the index.
         if writes.pointee.count > 2 * pointee.storage.count { return forgetLatestWrites() }
         writes.pointee.insert((.distantFuture, hash))
     }

@@ -78,7 +78,7 @@ extension Partition {
         KeyValues(table: changeableTable(database), key: key, hash: hash)
     }
 
-    /// The same, after opening a closed collection.
+    /// Returns the key's values, after opening its collection if that is closed.
     @inline(__always)
     mutating func openValues(_ database: Int, _ key: ByteView, _ hash: UInt64) -> KeyValues {
         let values = values(database, key, hash)

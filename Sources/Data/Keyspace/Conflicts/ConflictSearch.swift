@@ -52,7 +52,7 @@ struct ConflictSearch {
             .overwritten, at: place, own: winner.value.withView { .init(winner.dot, $0) },
             rival: value.withView { .init(frame.stamp, $0) }, client: 0)
         for case .conflict(let claimed) in context.pointee.announcements {
-            // Those of the claims come first.
+            // The conflicts that the claims have revealed come first among the announcements.
             if claimed.kind == .overwritten { break }
             if claimed.key == conflict.key, claimed.rival.stamp == frame.stamp { return }
         }
@@ -69,7 +69,7 @@ struct ConflictSearch {
                 && partition.pointee.causal.receiver.pendingClears.covers(frame.stamp, of: DatabaseKey(place))
     }
 
-    /// It reads entries directly, because a handle would expire them.
+    /// Reads the entries directly, because a handle would expire them.
     private func value(at place: CellPlace, writtenAt stamp: Stamp) -> ByteView? {
         var isFound = false
         context.pointee.text.removeAll()

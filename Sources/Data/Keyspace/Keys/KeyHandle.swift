@@ -95,7 +95,7 @@ extension KeyHandle {
         return position
     }
 
-    /// The same for callers that do not read the value.
+    /// Like `liveEntry`, but a value in the tier stays there. For callers that do not read the value.
     @inline(__always)
     func liveEntryOrStub() -> SlotPosition? {
         guard let position = table.pointee.find(name, hash) else { return nil }

@@ -121,7 +121,7 @@ public struct CausalState: ~Copyable {
         clock.observe(stamp)
     }
 
-    /// The same for a frame that this node wrote while it was standalone.
+    /// Call instead of `noteMerged` for a frame that this node wrote while it was standalone.
     @inline(__always)
     mutating func noteReplayed(_ stamp: Stamp) {
         clock.observe(stamp)

@@ -50,7 +50,7 @@ struct CompactCounter {
 
     var winner: WinningSet? { WinningSet(dot: baseDot, deadline: baseDeadline) }
 
-    /// As `KeyState.effectiveDeadline`.
+    /// The counter's deadline, by the rule of `KeyState.effectiveDeadline`.
     var deadline: Int64? { baseDeadline == nil && !marks.hasDeadlines || !exists ? nil : marks.firstEnd(of: winner) }
 
     /// There is only a base, so this is a plain integer.

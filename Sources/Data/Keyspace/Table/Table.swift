@@ -387,7 +387,7 @@ struct Table: ~Copyable {
         }
     }
 
-    /// The same without the entries whose hashes are above `last`.
+    /// Visits a position as the other `visit` does, but skips the entries whose hashes are above `last`.
     func visit(_ position: UInt64, through last: UInt64, _ body: (SlotPosition) -> Void) -> UInt64? {
         guard bucket(for: position) != nil else { return nil }
         if (end(of: position) ?? 0) &- 1 <= last { return visit(position, body) }

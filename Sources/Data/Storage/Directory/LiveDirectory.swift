@@ -40,7 +40,7 @@ public struct LiveDirectory {
     public private(set) var shortenedKeyspaces: [KeyspaceID] = []
     /// Those that have a retired folder, of which nothing more is needed after the last listing.
     public private(set) var retiredKeyspaces: [KeyspaceID] = []
-    /// Those whose files are read from a retired folder.
+    /// The keyspaces whose files are read from a retired folder.
     private var relocated: Set<KeyspaceID> = []
 
     /// Between this node's clock, which dates a keyspace's snapshot, and the owner's, which dates the entries.

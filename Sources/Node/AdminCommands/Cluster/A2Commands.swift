@@ -7,7 +7,7 @@ import A2NodeState
 import A2Options
 import A2RESP
 
-/// Not `readOnly`, which would grant them with @read.
+/// These commands lack the flag `readOnly`, because the category @read would then grant them.
 private let flags: CommandFlags = [.admin, .loading, .walks]
 
 let a2Commands: [Command] = [

@@ -106,7 +106,7 @@ struct HealthFacts {
 struct Observation {
     let evidence: String
     var subject = ""
-    /// These replace the rule's own.
+    /// If they are set, the next step and the severity replace those of the rule.
     var nextStep: String?
     var severity: Finding.Severity?
     var key: [UInt8]?

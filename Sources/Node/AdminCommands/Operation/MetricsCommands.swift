@@ -159,7 +159,7 @@ private struct Metrics {
             sumMicroseconds: Int64(clamping: node.statistics.tickRate.microseconds(sum.ticks)))
     }
 
-    /// Those of the peers too, because a node in trouble may not be scraped.
+    /// Adds the findings of the peers too, because a node in trouble may not be scraped.
     private mutating func addFindings(_ report: InfoReport) {
         let health = ClusterHealth(answers: [report.node.healthReports(unixMilliseconds: report.nowMilliseconds)])
         let series = health.findings.map { finding in

@@ -65,6 +65,6 @@ public final class PrefixSearch: Walk {
 }
 
 extension KeyspaceDefinition {
-    /// As the option `strong` takes it.
+    /// The definition in the syntax of the option `strong`.
     public var declaration: String { "\(database):\(prefix.text)" }
 }

@@ -14,7 +14,7 @@ extension Invocation {
     private static var bytesPerListedElement: Int { 128 }
     /// The same for an entry of a stream that is listed, and then changed with a record for each of its cells.
     private static var bytesPerChangedEntry: Int { 640 }
-    /// The same for a key that a blocked client waits for.
+    /// The estimated memory for each key that a blocked client waits for.
     private static var bytesPerAwaitedKey: Int { 512 }
     /// A command with fewer arguments needs no grant for them.
     @inline(__always) public static var ungrantedArgumentsMax: Int { 8192 }

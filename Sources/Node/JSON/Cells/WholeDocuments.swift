@@ -24,7 +24,7 @@ extension KeyHandle {
         if let deadline { setDeadline(milliseconds: deadline) }
     }
 
-    /// As `visible`, but a document is its text.
+    /// The value that `visible` returns, except that a document becomes its JSON text.
     public var exportedValue: VisibleValue? {
         guard let document = peekCollection(), document.type == .json else { return visible }
         return .collection(.json, [document.documentText])

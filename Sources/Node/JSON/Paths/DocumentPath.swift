@@ -39,7 +39,7 @@ public struct DocumentPath: Sendable {
 
     let segments: [Segment]
     public let isLegacy: Bool
-    /// As the client wrote it.
+    /// The path as the client wrote it.
     public let text: [UInt8]
 
     /// The default of the commands whose path is optional.

@@ -16,7 +16,7 @@ public struct PackedValue {
         public var isContainer: Bool { self == .array || self == .object }
         public var isNumber: Bool { self == .integer || self == .double }
 
-        /// As JSON.TYPE replies.
+        /// The type's name in the reply of JSON.TYPE.
         public var name: StaticString {
             switch self {
             case .null: "null"

@@ -41,7 +41,7 @@ extension CommandSpec {
         return readsValue ? .whole : .toReplace
     }
 
-    /// Those of SET.
+    /// The options with which SET reads the key's former value.
     private static let optionsThatRead: [StaticString] = ["get", "ifeq", "ifne", "ifdeq", "ifdne"]
 
     /// Whether a BITFIELD call has only GET operations. A malformed call counts as a write.

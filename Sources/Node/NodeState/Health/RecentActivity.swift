@@ -92,7 +92,7 @@ public struct RecentActivity: Sendable {
     }
 
     public var open = Period()
-    /// Those of the last ten minutes, oldest first.
+    /// The levels of the last ten minutes, oldest first.
     private var levels: [Level] = []
     private var closedCount = 0
     /// Oldest first.

@@ -195,7 +195,7 @@ public final class SourceStatus: Sendable {
     /// The traffic that this node has forwarded.
     public let workload = Guarded(WorkloadSummary())
     public let forwardingClients = Atomic<Int>(0)
-    /// It outlives the order, which a switch removes.
+    /// The outcome outlives the order, which a switch removes.
     public let outcome = Guarded(MigrationOutcome())
     /// Of the latest A2.MIGRATION BACK on this node. A restart ends that attempt.
     public let acceptsLosses = Guarded(false)

@@ -6,7 +6,7 @@ public struct WorkloadSummary: Sendable {
         case lock, queue, conditionalUpdate
         /// One command, transaction or script uses several keys.
         case together
-        /// The same in a way that spread data refuses.
+        /// Several keys are used together in a way that spread data refuses.
         case acrossSlots
         case acrossDatabases
         /// A transaction uses keys, and also manages the server or the connection.

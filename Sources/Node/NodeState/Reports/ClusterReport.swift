@@ -30,7 +30,7 @@ public struct ClusterReport: Sendable {
         /// The age of the oldest write of this peer that the node may lack. Nil if that is unknown, or the incoming link
         /// is down.
         public var lagMilliseconds: Int64?
-        /// The same for any time, and also without a link.
+        /// Gives the peer's lag at any time, also while it has no link.
         public var lag: StreamLag?
         public var fitness: FitnessReport?
         /// It is heard again after a silence, and its writes have not had the time to arrive.

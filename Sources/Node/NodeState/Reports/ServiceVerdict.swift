@@ -70,7 +70,7 @@ public struct ServiceVerdict: Sendable {
         // After a pause, a loop may run before the peer thread has noticed it.
         let hasPaused =
             now >= report.expiryMilliseconds && report.peers.contains { $0.isLinked && $0.health == "alive" }
-        // That thread may also be waiting for the disk.
+        // The thread whose report has expired may also be waiting for the disk.
         if report.stall == .stuckDisk || hasPaused && node.persistence.withLock({ $0.diskIsSlow }) {
             return Obstacle(.other, "ERR The disk of this node is stuck")
         }

@@ -10,7 +10,7 @@ public enum SecretArguments: Sendable {
     case options([(word: StaticString, argumentCount: Int)], from: Int)
     /// In the pairs of a name and a value after the subcommand, the values of the secret settings.
     case settings
-    /// The same for the fields of `ClusterRecords`.
+    /// In pairs of a field and a value, the values of the secret fields of `ClusterRecords`.
     case records
 
     /// `word` returns the argument at an index below `index`.

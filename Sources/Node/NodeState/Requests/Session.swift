@@ -69,7 +69,7 @@ public struct Session: ~Copyable {
     public var keyMigration: KeyMigrationOutcome?
     /// Commands must take the slow path, for example because of MULTI, a reply mode, a missing AUTH or MONITOR.
     public var needsSlowPath: Bool
-    /// The same for a reason other than MULTI.
+    /// Commands must take the slow path for a reason other than MULTI.
     public private(set) var isUnusual: Bool
 
     /// The estimated memory of a watched key, a subscription or a tracked prefix, without its name.

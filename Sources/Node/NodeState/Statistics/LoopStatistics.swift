@@ -11,7 +11,7 @@ public final class LoopStatistics: Sendable {
     private let totalWord: Int
     /// Error replies by code ("ERR", "WRONGTYPE" …); rare, so a lock-free list is not worth it.
     private let errors = Guarded<[(code: [UInt8], count: UInt64)]>([])
-    /// Those that applications have got since `takeFailures`.
+    /// The error replies that applications have got since `takeFailures`.
     private let failures = Guarded(FrequentValues<CommandFailure>())
 
     /// The counters of the loop's execution context, published once per iteration.

@@ -34,7 +34,7 @@ extension Array {
 private struct PrefixTable {
     /// Ascending by prefix, none of which begins with another.
     private var disjoint: [Keyspace] = []
-    /// Those that cover an earlier one.
+    /// The keyspaces whose prefix covers that of an earlier one.
     private var wider: [Keyspace] = []
 
     var all: [Keyspace] { disjoint + wider }

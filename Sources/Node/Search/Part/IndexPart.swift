@@ -62,7 +62,7 @@ public final class IndexPart {
 
     public static var allPositions: Range<Int> { 0..<1 << 32 }
     private static var keyCountMax: Int { 4096 }
-    /// These bound the time of a copy.
+    /// These two limits bound the time that a copy of the part takes.
     private static var postingBytesMax: Int { 512 << 10 }
     private static var footprintBytesMax: Int { 8 << 20 }
 

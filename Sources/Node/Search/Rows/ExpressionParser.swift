@@ -5,7 +5,7 @@ struct ExpressionParser {
     private var rest: ArraySlice<UInt8>
     private var operandCount = 0
 
-    /// It bounds the depth of the recursion too, here and in the evaluation.
+    /// This limit also bounds the depth of the recursion, here and in the evaluation.
     private static var operandCountMax: Int { 128 }
 
     /// Properties are looked up in `layout`, which loads those that the schema has.

@@ -24,7 +24,7 @@ public struct RunHistory: Equatable, Sendable {
     public var incarnation: UInt128
     /// The last run that has sent a fence, after its predecessors. Empty before the first fence.
     public var runs: [DirectoryRun] = []
-    /// That run's latest fence.
+    /// The latest fence of the last run in `runs`.
     public var fenceTick: UInt64 = 0
     /// The id of the last run that has linked without calling its directory a copy; zero for none.
     public var linkedRun: UInt64 = 0
@@ -67,7 +67,7 @@ public struct RunStatement: Equatable, Sendable {
         case running
         /// Another process has taken this one's place, so it links with no member.
         case superseded
-        /// As `superseded`, and both processes have written.
+        /// Another process has taken this one's place, and both have written.
         case forked
 
         public var isExcluded: Bool { self == .superseded || self == .forked }

@@ -59,7 +59,7 @@ struct FinalComparison {
 }
 
 extension KeyHandle {
-    /// As DUMP gives it, so that both sides are read alike.
+    /// The key's value in the format of DUMP, so that both sides are read alike.
     fileprivate var dump: KeyFetcher.Dump? {
         guard exists else { return nil }
         var payload = ByteBuffer()

@@ -50,7 +50,7 @@ struct ClientConnection: ~Copyable {
     var countedBytes = 0
     /// The client has not logged in, so `LoginPool` counts its memory instead of the node.
     var isInLoginPool = false
-    /// It waits in the loop's `StrangerQueue`, and is not read meanwhile.
+    /// The connection waits in the loop's `StrangerQueue`, and is not read meanwhile.
     var isPostponed = false
     var strangerStage = StrangerQueue<ClientAddress>.Stage.new
 
@@ -88,7 +88,7 @@ struct ClientConnection: ~Copyable {
 
     /// The socket may have more than was read.
     var mayHaveInput = false
-    /// It waits in the loop's `UploadQueue`, and is not read meanwhile.
+    /// The connection waits in the loop's `UploadQueue`, and is not read meanwhile.
     var awaitsMemory = false
     /// In one of the loop's lists for this turn.
     var isReady = false

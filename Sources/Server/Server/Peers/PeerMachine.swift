@@ -50,7 +50,7 @@ protocol PeerMachine: ~Copyable {
     mutating func logRead(link: Int, _ outcome: LogReadOutcome, _ now: Moment)
     /// New frames wait for the deadline of the last turn, so they need not wake the thread.
     var isBatching: Bool { get }
-    /// The same for the input of the links.
+    /// The input of the links may wait for the deadline of the last turn, so it need not wake the thread.
     var defersInput: Bool { get }
     /// The number of log entries that the machine has written so far.
     var logEntriesWritten: UInt64 { get }

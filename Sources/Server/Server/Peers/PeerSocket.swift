@@ -49,7 +49,7 @@ final class PeerSocket {
     var isUnauthenticated = false
     /// It waits in the peer thread's `StrangerQueue`.
     var isPostponed = false
-    /// Not read until its output has shrunk.
+    /// The socket is not read until its output has shrunk.
     var isPaused = false
     /// Why the input has ended, once it has.
     var endReason: String?

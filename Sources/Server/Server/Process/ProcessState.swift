@@ -45,7 +45,7 @@ final class ProcessState: Sendable {
     let nextClient = Atomic<UInt64>(1)
     /// Clients connected to all loops.
     let clientCount = Atomic<Int>(0)
-    /// Those of them that have a `ReservedPlace`.
+    /// The number of clients that have a `ReservedPlace`.
     let reservedCount = Atomic<Int>(0)
     let monitorCount = Atomic<Int>(0)
     /// Until when clients are paused, by the monotonic clock; 0 when they are not.

@@ -27,7 +27,7 @@ final class HostedClient: SocketlessClient, ProtocolDriver {
     private let node: Node
     private(set) lazy var session = HostedSession(connection.session, connection.reply, on: node)
     var phase = Phase.running
-    /// Not applied yet, because the script thread may have the session.
+    /// A subscription that is not applied yet, because the script thread may have the session.
     var subscription: (broadcast: BroadcastTracking?, isAwaited: Bool)?
     /// CLIENT KILL has discarded its output, which must not be taken for an overflow.
     var isKilled = false

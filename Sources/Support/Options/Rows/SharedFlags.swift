@@ -4,7 +4,7 @@ public enum SharedFlags {
     /// Server address and credentials, named as in Redis' tools.
     public static let connection: [CommandFlag] = address + login + encryption(keyAliases: ["key"])
 
-    /// The same and --node, for every tool that works on a running cluster.
+    /// The flags of `connection` and --node, for every tool that works on a running cluster.
     public static let online = nodes + address + credentials
 
     public static let address = [

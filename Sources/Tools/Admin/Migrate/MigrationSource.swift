@@ -7,7 +7,7 @@ import A2RESPClient
 import A2ToolSupport
 
 struct MigrationSource {
-    /// That of a Sentinel if the order has its name.
+    /// The server's address, or that of a Sentinel if the order names a service.
     let endpoint: Endpoint
     /// With the address that the nodes use.
     private(set) var order: SourceOrder

@@ -114,7 +114,7 @@ struct ConvergeConnections {
 }
 
 enum Pause {
-    /// Not for a loop.
+    /// Blocks the thread, so an event loop must not call it.
     static func seconds(_ seconds: Double) {
         guard let poller = try? Poller(capacity: 1) else { return }
         _ = poller.wait(timeoutNanoseconds: Int64(seconds * 1e9))

@@ -15,7 +15,7 @@ final class VisibilityObserver: Sendable {
         let from: Int
         let to: Int
         var latency = Histogram()
-        /// Not seen in time.
+        /// The number of writes that were not seen in time.
         var unseen = 0
     }
 

@@ -40,7 +40,7 @@ struct DigestReading: Equatable {
     /// The strong keyspaces whose copies differ: those that were being written, and those that stayed as they were.
     var busyKeyspaces: [String] = []
     var differingKeyspaces: [String] = []
-    /// Those for which a node gave no digest.
+    /// The strong keyspaces for which a node gave no digest.
     var keyspacesOmitted: [String] = []
     /// Between the first and the last sample.
     var waitedMilliseconds: Int64 = 0

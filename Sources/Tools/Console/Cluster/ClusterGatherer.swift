@@ -102,7 +102,7 @@ final class ClusterGatherer {
         fileprivate var asked: [Int]
         /// A node gets at most one new address in a reading, so that peers which disagree cannot prolong it.
         fileprivate var moved: Set<Int> = []
-        /// The same for a change between the direct route and a relay.
+        /// The nodes that have changed between the direct route and a relay, which each does at most once in a reading.
         fileprivate var rerouted: Set<Int> = []
         /// A peer has tried to reach these nodes, and has failed.
         fileprivate var unlinked: Set<Int> = []

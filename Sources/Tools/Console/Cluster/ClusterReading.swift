@@ -194,7 +194,7 @@ public struct ClusterReading: Equatable {
         ClusterHealth(answers: nodes.filter { !$0.condition.isSilent }.map(\.healthReports))
     }
 
-    /// These take the flags of a connection.
+    /// The subcommands that accept the flags of a connection.
     private static let connectingCommands = [
         "console", "undo", "report", "snapshot save", "cluster config", "cluster remove", "cluster rotate",
         "backup run",

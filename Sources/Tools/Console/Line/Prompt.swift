@@ -104,7 +104,7 @@ struct PromptState: Equatable {
 
     private static func number(_ word: [UInt8]) -> Int? { Int(String(decoding: word, as: UTF8.self)) }
 
-    /// As redis-cli has it.
+    /// The prompt in the format of redis-cli.
     var text: String {
         guard isConnected else { return "not connected> " }
         var text = label

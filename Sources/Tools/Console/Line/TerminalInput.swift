@@ -95,7 +95,7 @@ struct TerminalInput {
         keyAt = 0
     }
 
-    /// The same, as if pasted.
+    /// Puts bytes before all others, as if they were pasted.
     mutating func paste(_ bytes: [UInt8]) {
         pieces.insert(contentsOf: [.pasted(bytes), .typed(Array(keys[keyAt...]))], at: 0)
         keys = []

@@ -19,7 +19,7 @@ extension ConsoleSession {
         return knownNodeNames
     }
 
-    /// The same without asking.
+    /// The names of the nodes that are known without asking the cluster.
     var knownNodeNames: [String] {
         let names = ownNodes.map(\.label) + cluster.nodes.map(\.reading.label)
         return names.enumerated().filter { names.firstIndex(of: $0.element) == $0.offset }.map(\.element)

@@ -96,7 +96,7 @@ public struct SnapshotSurvey {
     let footer: SnapshotFooter
     /// Over everything stored, computed as the writer did.
     let digest: StateDigest
-    /// As a node with this data would answer A2.DIGEST now.
+    /// The digest that a node with this data would give in reply to A2.DIGEST now.
     let now: StateDigest
     private(set) var versions = VersionVector()
     private(set) var cut = Stamp.zero

@@ -25,7 +25,7 @@ enum CommandPages {
         return names.joined(separator: ", ")
     }
 
-    /// The same columns decide in `Router`.
+    /// The text is derived from the columns by which `Router` decides, so the two cannot disagree.
     private static var refusals: String {
         func isSplit(_ row: CommandSpec.Reference) -> Bool {
             if case .split = row.pointee.spread { true } else { false }

@@ -53,13 +53,13 @@ enum Fault: CaseIterable, Sendable {
     static let orderly: [Fault] = [.restart, .snapshot, .changeOwner, .reweigh, .join, .leave] + operations
     static let operations: [Fault] = [.flush, .undo, .setting, .rotation, .upgrade]
     static let clocks: [Fault] = [.clockStep, .clockLeap, .clockBehind]
-    /// These end with the loss of a disk, or of its recent contents.
+    /// The faults that end with the loss of a disk, or of its recent contents.
     static let diskLosses: [Fault] = [
         .replace, .olderCopy, .rollback, .replaceInTurn, .leaveBesideJoiner, .damagedFile,
     ]
     /// These take all that the guarantees allow, so no other fault overlaps them.
     static let exclusive: [Fault] = [.blackout, .expel, .clone, .moveDirectory, .poison] + diskLosses
-    /// These may happen during another fault.
+    /// The faults that may happen during another fault.
     static let transient = allCases.filter { !(orderly + exclusive + [.interruptedLeave, .lose]).contains($0) }
     /// These may happen at a probe.
     static let strikes: [Fault] = [.kill, .powerLoss, .restart, .pause, .isolation]

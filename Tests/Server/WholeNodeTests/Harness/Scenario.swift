@@ -53,7 +53,7 @@ struct Scenario: Sendable {
 }
 
 extension Scenario: CustomStringConvertible {
-    /// As Swift source.
+    /// The scenario as Swift source, so that a failure can be pasted into a test.
     var description: String {
         let clients = clients.map { clients in
             let child = Mirror(reflecting: clients).children.first
