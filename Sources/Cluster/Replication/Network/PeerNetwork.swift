@@ -187,13 +187,17 @@ public final class PeerNetwork {
     }
 
     func releaseFrames(_ now: Moment) {
-        pace.advance(tellableEnd: tellableEnd, awaitedPosition: node.cluster.acknowledgements.awaitedPosition, now)
+        pace.advance(
+            tellableEnd: tellableEnd, awaitedPosition: node.cluster.acknowledgements.awaitedPosition,
+            hasRemoteLinks: links.contains { $0.isRemote }, now)
         compression.beginTurn(now)
         notify(.framesDue)
     }
 
     /// How much of the backlog the links may send in this turn.
     var sendableEnd: UInt64 { min(pace.end, tellableEnd) }
+
+    func sendableEnd(on link: PeerLink) -> UInt64 { link.isRemote ? min(pace.remoteEnd, tellableEnd) : sendableEnd }
 
     public var isBatching: Bool { linksWithPeers && pace.isBatching }
 

@@ -4,11 +4,17 @@
 /// credit, which returns with time. The price grows with the square of the frames, up to a limit. So sparse writes, which
 /// a delay would not join, are sent at once, while dense ones run out of credit and collect in ever larger batches.
 /// Batches are cheaper while a client waits for them, here or on a peer, and dearer if every peer is far away.
+///
+/// A steady load that is too light for batches still collects for a few milliseconds before it leaves the region. Alone, a
+/// small write takes fewer bytes than the headers of its packets, and cannot be compressed.
 import A2Membership
 
 struct SendPace {
     /// The links may send the backlog up to here.
     private(set) var end: UInt64 = 0
+    /// The same for links to other regions.
+    private(set) var remoteEnd: UInt64 = 0
+    private var remoteDueMilliseconds: Int64 = 0
     private var creditMicroseconds = creditMicrosecondsMax
     private var nowMilliseconds: Int64 = 0
     private var urgentEnd: UInt64 = 0
@@ -26,6 +32,8 @@ struct SendPace {
     private static let batchMicroseconds: Int64 = 5000
     private static let hiddenMicrosecondsMax: Int64 = 15_000
     private static let hurriedBatchMicroseconds: Int64 = 250
+    /// Less than the time between two full batches, so that these are not delayed again.
+    private static let remoteMilliseconds: Int64 = 4
     private static let burstBatches = 8
     private static let creditMicrosecondsMax = 2 * batchMicroseconds
     /// A larger batch would save nothing more.
@@ -46,8 +54,10 @@ struct SendPace {
     var isBusy: Bool { batchesWithoutPause > Self.burstBatches }
 
     func nextMilliseconds(tellableEnd: UInt64) -> Int64 {
-        guard isBatching else { return .max }
-        return end < min(urgentEnd, tellableEnd) ? nowMilliseconds : nowMilliseconds + 1 - creditMicroseconds / 1000
+        let remoteDue = remoteEnd == end ? .max : remoteEnd < urgentEnd ? nowMilliseconds : remoteDueMilliseconds
+        guard isBatching else { return remoteDue }
+        if end < min(urgentEnd, tellableEnd) { return nowMilliseconds }
+        return min(remoteDue, nowMilliseconds + 1 - creditMicroseconds / 1000)
     }
 
     /// A message or a client waits for the frames before this position.
@@ -64,7 +74,19 @@ struct SendPace {
     }
 
     /// Call once in each turn, before the links are filled.
-    mutating func advance(tellableEnd: UInt64, awaitedPosition awaited: UInt64, _ now: Moment) {
+    mutating func advance(tellableEnd: UInt64, awaitedPosition: UInt64, hasRemoteLinks: Bool, _ now: Moment) {
+        advanceEnd(tellableEnd: tellableEnd, awaitedPosition: awaitedPosition, now)
+        guard remoteEnd != end else { return }
+        let collects =
+            hasRemoteLinks && isBusy && nowMilliseconds < remoteDueMilliseconds
+            && nowMilliseconds >= hurriedUntilMilliseconds && remoteEnd >= urgentEnd
+            && end - remoteEnd < Self.fullBatchBytes
+        if collects { return }
+        remoteEnd = end
+        remoteDueMilliseconds = nowMilliseconds + Self.remoteMilliseconds
+    }
+
+    private mutating func advanceEnd(tellableEnd: UInt64, awaitedPosition awaited: UInt64, _ now: Moment) {
         let passedMilliseconds = min(max(now.monotonicMilliseconds - nowMilliseconds, 0), 1000)
         nowMilliseconds = now.monotonicMilliseconds
         creditMicroseconds = min(creditMicroseconds + passedMilliseconds * 1000, Self.creditMicrosecondsMax)

@@ -71,7 +71,9 @@ extension Replicator {
 
     private func sendNextFrames(_ link: PeerLink, _ now: Moment) -> Bool {
         link.sending.awaitsEntry = false
-        if link.sending.cursor < network.pace.end, RegionRelay(network).leavesFramesToRelay(link, now) { return false }
+        if link.sending.cursor < network.pace.remoteEnd, RegionRelay(network).leavesFramesToRelay(link, now) {
+            return false
+        }
         let place = link.streamPlace
         guard var frame = link.sending.largeFrame.take() else {
             return link.sending.fromLog.map { $0.send(on: link, now) } ?? sendFrames(link, now)
@@ -155,7 +157,8 @@ extension Replicator {
     /// Sends one message of frames, stopping at a pending heartbeat's position. Returns whether anything was sent.
     private func sendFrames(_ link: PeerLink, _ now: Moment) -> Bool {
         let heartbeatPosition = link.sending.heartbeat?.position ?? .max
-        let limit = min(heartbeatPosition > link.sending.cursor ? heartbeatPosition : .max, network.sendableEnd)
+        let limit = min(
+            heartbeatPosition > link.sending.cursor ? heartbeatPosition : .max, network.sendableEnd(on: link))
         guard link.sending.cursor < limit || link.sending.owesPosition else { return false }
         let place = link.streamPlace
         let backlog = node.backlog
