@@ -24,8 +24,12 @@ enum Errand {
 extension Executor {
     /// Locks partitions while `body` writes into a draft, then commits. If `body` needs others that are locked, it is
     /// rolled back and retried with them. Returns nil, or the partitions to hand to the script thread.
+    ///
+    /// `isOneCommand` says that `body` runs one command with one key. That is atomic without a draft, which would copy
+    /// the value and write it a second time. Only clients that are blocked on a key still need one.
     mutating func runHolding(
-        _ named: PartitionSet, reply: UnsafeMutablePointer<ReplyWriter>, session: UnsafeMutablePointer<Session>,
+        _ named: PartitionSet, isOneCommand: Bool = false, reply: UnsafeMutablePointer<ReplyWriter>,
+        session: UnsafeMutablePointer<Session>,
         body: (inout Self) -> Void
     ) -> PartitionSet? {
         let mark = reply.pointee.mark
@@ -37,11 +41,18 @@ extension Executor {
         for round in 1... {
             if held.intersects(reserved) { return held }
             held.forEach { locking.acquire($0) }
-            context.pointee.drafts = true
+            context.pointee.drafts = !isOneCommand
+            if isOneCommand { held.forEach { if partitions[$0].pointee.hasWaiters { context.pointee.drafts = true } } }
             if parksPartitions { held.forEach { node.parked.insert(partitions[$0]) } }
-            rehearse(session, reply, body)
+            if context.pointee.drafts { rehearse(session, reply, body) } else { body(&self) }
             if parksPartitions { node.parked.removeAll() }
             guard let interruption = interruption.take() else { break }
+            if !context.pointee.drafts, case .failed(let error) = interruption {
+                reply.pointee.truncate(to: mark)
+                refuse(error, reply)
+                break
+            }
+            assert(context.pointee.drafts, "a command without a draft cannot be repeated")
             undo(held, reply, to: mark)
             endGrant()
             session.pointee.database = database

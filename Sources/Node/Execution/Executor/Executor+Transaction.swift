@@ -23,7 +23,10 @@ extension Executor {
         var named = transaction.partitions
         named.formUnion(session.pointee.watchedPartitions)
         var effects: [PlacedRequest] = []
-        let needed = runHolding(named, reply: reply, session: session) { executor in
+        let isOneCommand =
+            transaction.queue.count == 1 && transaction.hasOnlySingleKeys && session.pointee.watchedPartitions.isEmpty
+            && transaction.flags.isDisjoint(with: [.runsScript, .walks])
+        let needed = runHolding(named, isOneCommand: isOneCommand, reply: reply, session: session) { executor in
             if executor.hasFailedWatch(session) { return reply.pointee.nullArray() }
             session.pointee.watchedPartitions.forEach {
                 executor.partitions[$0].pointee.claimWatchedKeys(
