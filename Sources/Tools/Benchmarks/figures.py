@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -B
 """Measures a2 against Valkey, Redis and etcd, and prints Sources/Tools/Benchmarks/Figures.md.
 
-    Sources/Tools/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table deployed|cpu|memory|strong|spread|tier|search] [--only TEXT] [--rounds N]
+    Sources/Tools/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table sizing|deployed|cpu|memory|strong|spread|tier|search] [--only TEXT] [--rounds N]
 
 Needs a release build, redis-py, redis-benchmark, etcd and kvrocks in PATH, 8 GB of memory and an idle Linux machine. Takes about fifteen
 minutes on two cores.
@@ -290,8 +290,8 @@ def start_regions(scope):
     return nodes
 
 
-def start_replicated_valkey(scope):
-    flags = ["--save", "", "--appendonly", "yes", "--repl-diskless-sync-delay", 0]
+def start_replicated_valkey(scope, *options):
+    flags = ["--save", "", "--appendonly", "yes", "--repl-diskless-sync-delay", 0, *options]
     primary = Server(scope, arguments.valkey, *flags)
     replicas = [Server(scope, arguments.valkey, *flags, "--replicaof", "127.0.0.1", primary.port) for _ in range(2)]
     patiently(lambda: all(replica.info("master_link_status") == "up" for replica in replicas))
@@ -591,6 +591,88 @@ def strong_table():
             note_ratio(f"strong {name}, {count:,} in flight", theirs / ours, "etcd's time")
 
 
+# MARK: Sizing
+
+SIZING_SECONDS, SIZING_VALUE_BYTES = 3, 100
+
+
+def bench_line(node, *options):
+    """Requests per second, and the p50 and p99 in milliseconds."""
+    lines = output(arguments.a2, "bench", "-p", node.port, "-r", 100_000, "--warmup", "500ms", "--duration",
+                   f"{SIZING_SECONDS}s", "--csv", *options).splitlines()
+    row = dict(zip(*([cell.strip('"') for cell in line.split(",")] for line in lines[:2])))
+    return float(row["rps"]), float(row["p50_latency_ms"]), float(row["p99_latency_ms"])
+
+
+def visibility_milliseconds(writer, reader, is_running):
+    """The median time from the reply to a write until a read on the other node has returned it."""
+    times = []
+    while is_running():
+        value = str(time.time_ns())
+        writer.send(encode("SET", "key:probe", value))
+        start = time.monotonic()
+        while value.encode() not in reader.send(encode("GET", "key:probe")):
+            time.sleep(0.0002)
+        times.append(1000 * (time.monotonic() - start))
+        time.sleep(0.03)
+    return statistics.median(times)
+
+
+def start_two_regions(scope, *options):
+    def measured(flags, number, peer_port):
+        return Server(scope, arguments.a2, "serve", "--node-id", number, "--peer-port", peer_port, *flags.split(),
+                      "--data-dir", "data", "--region", "far" if number == 3 else "near", *options)
+
+    nodes = Cluster(3, "--threads 1", peers="all", make_node=measured).nodes
+    patiently(lambda: all(node.send(encode("SET", "key:warm", 1), may_fail=True) == b"+OK\r\n" for node in nodes))
+    patiently(lambda: all(node.info("a2_peers_up") == "2" for node in nodes))
+    return nodes
+
+
+def start_strong_regions(scope):
+    nodes = start_two_regions(scope)
+    nodes[0].send(encode("DEL", "key:warm"))
+    patiently(lambda: nodes[0].send(encode("A2.KEYSPACE", "CREATE", "s", "PREFIX", "key:"), may_fail=True) == b"+OK\r\n")
+    patiently(lambda: all(node.send(encode("SET", "key:warm", 1), may_fail=True) == b"+OK\r\n" for node in nodes))
+    return nodes
+
+
+def sizing_row(name, start):
+    load = ["-t", "set", "-d", SIZING_VALUE_BYTES, "-c", CONNECTIONS]
+    with contextlib.ExitStack() as scope, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        nodes = start(scope)
+        top = statistics.median(bench_line(nodes[0], *load)[0] for _ in range(3))
+        half, most = (bench_line(nodes[0], *load, "--rate", int(top * share))[1:] for share in (0.5, 0.9))
+        running = pool.submit(bench_line, nodes[0], *load, "--rate", int(top / 2))
+        visible = visibility_milliseconds(nodes[0], nodes[2], lambda: not running.done())
+    print_row(name, f"{top:,.0f}", *(f"{time:.2f}" for time in (*half, *most, visible)))
+
+
+def sizing_table():
+    print_text(f"""`a2 bench` sends SETs of {SIZING_VALUE_BYTES} bytes from {CONNECTIONS} clients to one node, without
+        pipelining. a2 has two nodes in one region and a third in another, and Valkey has a primary and two replicas. The
+        top rate is the median of three runs. The latencies, in milliseconds, count from the scheduled time of a request,
+        at half and at nine tenths of that rate. The last column is the median time from a reply until a read at the third
+        node returns the write, at half the rate. The links have no delay here, so add that of your network. Valkey's
+        replies never wait for a replica. All three nodes and the clients share the cores and one disk.""")
+    print_head("", "requests per second", "p50 at half", "p99 at half", "p50 at 90%", "p99 at 90%", "visible after")
+    sizing_row("a2, default", start_two_regions)
+    sizing_row("Valkey, appendfsync everysec", start_replicated_valkey)
+    sizing_row("a2, fsync always and quorum", lambda scope: start_two_regions(scope, "--fsync", "always", "--consistency", "quorum"))
+    sizing_row("Valkey, appendfsync always", lambda scope: start_replicated_valkey(scope, "--appendfsync", "always"))
+    sizing_row("a2, strong keys", start_strong_regions)
+    print()
+    print_text("""The benchmark of a2db, a predecessor of a2, sends INCR from 100 clients to one node, and claims 500,000
+        a second. Here each server has one thread, and syncs its log every second.""")
+    print_head("INCR per second", "a2", "Valkey")
+    with contextlib.ExitStack() as scope:
+        servers = [Server(scope, arguments.a2, "serve", "--data-dir", "data", "--threads", 1),
+                   Server(scope, arguments.valkey, "--save", "", "--appendonly", "yes")]
+        for pipeline in 1, PIPELINE:
+            rates = [bench_line(server, "-t", "incr", "-c", 100, "-P", pipeline)[0] for server in servers]
+            print_row(f"pipeline {pipeline}", *(f"{rate:,.0f}" for rate in rates))
+
+
 # MARK: Spread data
 
 
@@ -829,7 +911,8 @@ def search_table():
 
 # MARK: The page
 
-TABLES = {"deployed": ("As deployed", deployed_table), "cpu": ("CPU", cpu_table), "memory": ("Memory", memory_table),
+TABLES = {"sizing": ("Rates and latencies", sizing_table), "deployed": ("As deployed", deployed_table),
+          "cpu": ("CPU", cpu_table), "memory": ("Memory", memory_table),
           "strong": ("Strong keyspaces", strong_table), "spread": ("Spread data", spread_table),
           "tier": ("More data than memory", tier_table), "search": ("Vector search", search_table)}
 
