@@ -24,10 +24,14 @@ extension PartitionBench {
         }
     }
 
-    /// The whole entry, if it is closed.
+    /// The whole entry, if it is closed. While its marks wait to settle, the unused bytes after them are left out.
     fileprivate var closedBytes: [UInt8] {
         guard let owner, owner.isClosed else { return [] }
-        return Array(UnsafeRawBufferPointer(start: owner.address, count: owner.allocatedBytes))
+        let bytes = Array(UnsafeRawBufferPointer(start: owner.address, count: owner.allocatedBytes))
+        guard owner.waits, case let (marks?, cells) = ClosedCollection(owner: owner).parts else { return bytes }
+        // The header has the length of the value at offset 16.
+        let head = bytes[..<16] + bytes[20...(owner.valueAddress - owner.address)]
+        return head + Array("\(marks.stamp)".utf8) + marks.value.array + cells.array
     }
 
     fileprivate func settleAll() {

@@ -34,12 +34,14 @@ public struct KeyState: Equatable, Sendable {
         return (value: base.value, dot: base.dot, deadline: base.deadline)
     }
 
-    /// Whether the state has only values of concurrent SETs, with no deadline or mark. Nothing of it settles before all
+    /// Whether the state has only unsettled values of concurrent SETs, with no deadline or mark. Nothing of it settles before all
     /// of it does, and a SET that has observed the values leaves nothing.
     public var hasOnlyPlainValues: Bool {
         cell.bases.count > 1 && cell.patches.isEmpty && !cell.hasIncrements && cell.resets.isEmpty
             && cell.epoch.isZero && lifetime.isBlank
-            && cell.bases.allSatisfy { !$0.dot.isZero && $0.deadline == nil && !$0.isMarked }
+            && cell.bases.allSatisfy {
+                !$0.dot.isZero && $0.rank == $0.dot && !$0.isSettled && $0.deadline == nil && !$0.isMarked
+            }
     }
 
     /// Notes a later record that left no visible effect.

@@ -40,17 +40,28 @@ struct ConflictSearch {
     }
 
     /// `handle` is the cell that the frame sets to `value`.
-    func compare(_ value: [UInt8], with handle: KeyHandle) {
-        let place = handle.place
-        guard context.pointee.reportsConflicts, place.database < Limits.databasesMax,
-            place.type == .string || place.type.hasPairs, place.type != .stream,
-            (handle.slot?.entry.stamp ?? .zero) > frame.stamp, frame.origin != partition.pointee.replica,
-            let winner = handle.state.cell.bases.max(by: { $0.dot < $1.dot }), winner.dot > frame.stamp,
-            winner.dot.replica == partition.pointee.replica, winner.value != value, !isKnownIndirectly(place)
+    func compare(_ value: ByteView, with handle: KeyHandle) {
+        guard context.pointee.reportsConflicts, let entry = handle.slot?.entry, entry.stamp > frame.stamp else {
+            return
+        }
+        switch entry.kind {
+        case .bytes: compare(value, withLatest: entry.inlineBytes, at: entry.stamp, of: handle.place)
+        case .marked:
+            guard let winner = MarkedValue(entry).winner else { return }
+            compare(value, withLatest: entry.markedText, at: winner.dot, of: handle.place)
+        case .integer, .shared, .collection, .cold, .general, .counter:
+            guard let winner = handle.state.cell.bases.max(by: { $0.dot < $1.dot }) else { return }
+            winner.value.withView { compare(value, withLatest: $0, at: winner.dot, of: handle.place) }
+        }
+    }
+
+    private func compare(_ value: ByteView, withLatest latest: ByteView, at dot: Stamp, of place: CellPlace) {
+        guard dot > frame.stamp, dot.replica == partition.pointee.replica, frame.origin != partition.pointee.replica,
+            place.database < Limits.databasesMax, place.type == .string || place.type.hasPairs, place.type != .stream,
+            latest != value, !isKnownIndirectly(place)
         else { return }
         let conflict = Conflict(
-            .overwritten, at: place, own: winner.value.withView { .init(winner.dot, $0) },
-            rival: value.withView { .init(frame.stamp, $0) }, client: 0)
+            .overwritten, at: place, own: .init(dot, latest), rival: .init(frame.stamp, value), client: 0)
         for case .conflict(let claimed) in context.pointee.announcements {
             // The conflicts that the claims have revealed come first among the announcements.
             if claimed.kind == .overwritten { break }

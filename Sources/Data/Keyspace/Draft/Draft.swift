@@ -338,7 +338,8 @@ extension Entry {
         switch kind {
         case .integer: Array(String(integer).utf8)
         case .shared: block.view.array
-        case .bytes, .general, .counter, .marked, .collection: inlineBytes.array
+        case .marked: markedText.array
+        case .bytes, .general, .counter, .collection: inlineBytes.array
         case .cold: preconditionFailure("a value is read that has not been loaded")
         }
     }

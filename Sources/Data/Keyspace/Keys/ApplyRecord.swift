@@ -72,9 +72,7 @@ extension KeyHandle {
                 if entry.kind == .marked {
                     return replaceMarked(record, stamp: stamp, author: author, position: position, block: block)
                 }
-                guard entry.kind == .counter, !isStandalone else {
-                    return replaceConcurrent(record, stamp: stamp, author: author, position: position, block: block)
-                }
+                guard entry.kind == .counter, !isStandalone else { return false }
                 if extendRun(entry, record, stamp) { return true }
                 return applyToCounter(record, stamp: stamp, author: author, position: position, block: block)
             }
@@ -105,20 +103,6 @@ extension KeyHandle {
         }
     }
 
-    /// A SET that has observed the values of concurrent ones, as most do on a key that several regions write.
-    @inline(never)
-    private func replaceConcurrent<Author: ObservedWrites>(
-        _ record: PlainRecord, stamp: Stamp, author: borrowing Author, position: SlotPosition?, block: CountedBlock?
-    ) -> Bool {
-        let author = copy author
-        guard record.isSetOrDelete, record.clears, record.setsBase, !isStandalone, let entry = position?.entry,
-            entry.hasOnlyPlainValues, !entry.isGone, entry.stamp < stamp,
-            entry.general.takeUnretainedValue().state.cell.bases.allSatisfy({ $0.isSettled || author.covers($0.dot) })
-        else { return false }
-        replaceAll(at: position, record: record, stamp: stamp, block: block)
-        return true
-    }
-
     // MARK: lifetime marks
 
     @inline(never)
@@ -136,7 +120,7 @@ extension KeyHandle {
             if isStandalone || entry?.kind == .general { return false }
             return applyToCounter(record, stamp: stamp, author: author, position: position, block: nil)
         }
-        if record.clears || record.increments || record.resetCount > 0 { return false }
+        if record.clears || record.increments || record.resetCount > 0 || !value.losers.isEmpty { return false }
         if value.isSetSettled, stamp <= (value.winner?.dot ?? .zero) { return false }
         value.modified = max(value.modified, stamp)
         return record.apply(to: &value.marks, stamp: stamp, cut: author.frameCut ?? partition.pointee.announcedCut)

@@ -223,6 +223,7 @@ extension KeyState {
         if isMarks || waits && state.cell.exists, MarkedValue.with(state, { $0.store(at: position, for: handle) }) {
             return
         }
+        if waits, ConcurrentValues.store(state, at: position, for: handle) { return }
         if !spent.isEmpty {
             partition.pointee.spentResets.enqueue(
                 state.spentResets, of: handle, modified: state.modified, former: position?.entry)
@@ -238,8 +239,7 @@ extension KeyState {
         handle.table.pointee.setGone(entry, !isMarks && !state.exists(at: handle.nowMilliseconds))
         // A settled state does not change until the next write; only a type conflict keeps it in general form.
         if waits {
-            partition.pointee.unsettled.insert(
-                DatabaseKey(handle.place), waitingFor: state.hasOnlyPlainValues ? state.modified : .zero)
+            partition.pointee.unsettled.insert(DatabaseKey(handle.place))
         } else if isHeld {
             partition.pointee.collections.contestedCells.insert(DatabaseKey(handle.place))
         }

@@ -101,8 +101,7 @@ extension KeyHandle {
     @inline(always)
     func clearsPlainly(_ entry: Entry, _ record: inout PlainRecord) -> Bool {
         guard entry.isUnsettled, entry.kind != .marked else { return true }
-        guard entry.kind == .counter else { return entry.hasOnlyPlainValues }
-        guard !isStandalone, !isOvertaken(entry) else { return false }
+        guard entry.kind == .counter, !isStandalone, !isOvertaken(entry) else { return false }
         return entry.stamp <= partition.pointee.settleCut || record.addResets(of: CompactCounter(entry))
     }
 

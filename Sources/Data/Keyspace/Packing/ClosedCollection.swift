@@ -1,7 +1,7 @@
 /// A small collection inside its key's entry: one allocation and no `Collection`.
 ///
 ///     value = type(3 bits) and flags, [marks], cells as `PackedCells` encodes them
-///     marks = length(7 bits) and whether a stamp follows, [stamp(8)], the value of the `MarkedValue`
+///     marks = length(7 bits) and whether a stamp follows, [stamp(8)], the value of the `MarkedValue`, with its unused bytes
 ///
 /// A closed collection has elements, all of them packed; it is the only value of its key; and it expires whole, at its
 /// entry's deadline, like a plain string. Walks read it as it is, and so does `ClosedHash`. Other commands and frames *open* it, which copies the block and
@@ -53,7 +53,8 @@ struct ClosedCollection {
         let start = rest[0] < 128 ? 1 : 9
         let length = Int(rest[0] & 127)
         let stamp = start == 1 ? owner.stamp : Stamp(rawValue: rest.word64(at: 1))
-        return ((stamp, rest.slice(start, length)), rest.dropFirst(start + length))
+        let value = rest.slice(start, MarkedValue.headBytes(at: rest.start + start))
+        return ((stamp, value), rest.dropFirst(start + length))
     }
 
     /// Lends each cell as an entry.
@@ -133,17 +134,45 @@ struct ClosedCollection {
         out[0] = flags(of: collection) | (marks == nil ? 0 : flagMarks)
         out += 1
         guard let marks else { return }
-        encodeMarks(marks.stamp, marks.inlineBytes, entryStamp: collection.pointee.owner.stamp, to: &out)
+        encodeMarks(marks.stamp, marks.markedHead, entryStamp: collection.pointee.owner.stamp, to: &out)
     }
 
-    /// The same after a write, which gives the entry a new stamp.
+    /// The same after a write, which gives the entry a new stamp. Marks that wait to settle get unused bytes until
+    /// the head has `headBytes`, so that the cells can stay where they are.
     @inline(always)
     func encodeHead(
-        writtenAt entryStamp: Stamp, isOwn: Bool, marks: (stamp: Stamp, value: ByteView)?,
+        writtenAt entryStamp: Stamp, isOwn: Bool, marks: (stamp: Stamp, value: ByteView)?, filling headBytes: Int,
         to out: inout UnsafeMutablePointer<UInt8>
     ) {
+        let start = out
         out.write(flags | (isOwn ? Self.flagWrittenHere : 0))
-        if let marks { Self.encodeMarks(marks.stamp, marks.value, entryStamp: entryStamp, to: &out) }
+        guard let marks else { return }
+        Self.encodeMarks(marks.stamp, marks.value, entryStamp: entryStamp, to: &out)
+        let unusedBytes = headBytes &- (out - start)
+        guard owner.waits, unusedBytes > 0, marks.value.count &+ unusedBytes <= Self.marksBytesMax else { return }
+        start[1] &+= UInt8(truncatingIfNeeded: unusedBytes)
+        a2_memory_zero(out, unusedBytes)
+        out += unusedBytes
+    }
+
+    /// Drops the unused bytes after the marks. `slot` points to the entry.
+    func trimMarks(at slot: SlotPosition, _ partition: inout Partition) {
+        guard case let (marks?, cells) = parts, case let end = marks.value.start + marks.value.count, end < cells.start
+        else { return }
+        let head = owner.inlineBytes.slice(0, end - owner.inlineBytes.start)
+        let trimmed = Entry.allocateOwner(
+            key: owner.key, valueLength: head.count + cells.count, deadline: owner.effectiveDeadline,
+            stamp: owner.stamp, access: owner.access, &partition)
+        trimmed.isClosed = true
+        trimmed.isGone = owner.isGone
+        trimmed.waits = owner.waits
+        let start = trimmed.valueAddress.assumingMemoryBound(to: UInt8.self)
+        var out = start
+        out.write(head)
+        out.write(cells)
+        start[1] -= UInt8(cells.start - end)
+        slot.point(at: trimmed)
+        owner.freeOwner(&partition)
     }
 
     /// Lends the lifetime marks as an entry, if there are any.
@@ -241,7 +270,7 @@ extension UnsafeMutablePointer<Collection> {
         guard pointee.storage.looseCount == (marks == nil ? 0 : 1), pointee.storage.packed.count > 0,
             !pointee.isContested,
             (pointee.owner.effectiveDeadline ?? .max) > pointee.latest.unixMilliseconds,
-            marks.map({ $0.kind == .marked && !$0.isGone && $0.storedValueLength <= ClosedCollection.marksBytesMax })
+            marks.map({ $0.kind == .marked && !$0.isGone && $0.markedHead.count <= ClosedCollection.marksBytesMax })
                 ?? true
         else { return false }
         removeUnusedPlaceholders(&partition.ownedBytes)

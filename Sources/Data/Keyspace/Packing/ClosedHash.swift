@@ -1,7 +1,7 @@
 /// A small hash whose fields are read and set, and whose deadline is moved, inside its key's entry.
 ///
 /// Opening and closing it would cost more than the command itself. Like `PackedElement`, it has no merge rule of its own, and
-/// it leaves the same bytes as the way through a `Collection`. Valid until the next write to the partition.
+/// it leaves the same cells and marks as the way through a `Collection`. Valid until the next write to the partition.
 import A2Base
 import A2CIntrinsics
 import A2CRDT
@@ -175,7 +175,8 @@ public struct ClosedHash {
             let new = ByteView(start: encoded, count: cells.encode(cell, to: encoded))
             PackedCell.withScratch { head in
                 var out = head
-                closed.encodeHead(writtenAt: latest, isOwn: isOwn, marks: closed.parts.marks, to: &out)
+                closed.encodeHead(
+                    writtenAt: latest, isOwn: isOwn, marks: closed.parts.marks, filling: headBytes, to: &out)
                 cells.writeClosedHead(count: cells.count &+ (former == nil ? 1 : 0), entryStamp: latest, to: &out)
                 replace(start, end, with: new, head: ByteView(start: head, count: out - head)).stamp = latest
             }
@@ -205,13 +206,12 @@ public struct ClosedHash {
         let partition = key.partition
         let closed = ClosedCollection(owner: slot.entry)
         let latest = max(slot.entry.stamp, stamp)
-        var value = MarkedValue()
-        closed.withMarks { value = MarkedValue($0) }
+        var value = MarkedValue(closed: closed.parts.marks)
         guard slot.entry.hasDeadline, !value.marks.isBlank, !record.clears, stamp > partition.pointee.settleCut,
             !partition.pointee.isListenedTo(key.database, key.name, &key.context.pointee),
             record.apply(to: &value.marks, stamp: stamp, cut: cut), let deadline = value.marks.firstEnd(of: nil),
             deadline > max(latest.unixMilliseconds, key.nowMilliseconds),
-            case let length = 2 + value.marks.storedBytes, length <= ClosedCollection.marksBytesMax
+            case let length = value.headBytes, length <= ClosedCollection.marksBytesMax
         else { return false }
         let modified = max(value.modified, stamp)
         PackedCell.withScratch { marks in
@@ -219,7 +219,8 @@ public struct ClosedHash {
             let head = marks + length
             var out = head
             closed.encodeHead(
-                writtenAt: latest, isOwn: isOwn, marks: (modified, ByteView(start: marks, count: length)), to: &out)
+                writtenAt: latest, isOwn: isOwn, marks: (modified, ByteView(start: marks, count: length)),
+                filling: headBytes, to: &out)
             cells.writeClosedHead(count: cells.count, entryStamp: latest, to: &out)
             replace(cells.length, cells.length, with: .empty, head: ByteView(start: head, count: out - head)).stamp =
                 latest
@@ -233,6 +234,10 @@ public struct ClosedHash {
                 keyHash: key.hash))
         return true
     }
+
+    /// The present length of the flags and the marks.
+    @inline(always)
+    private var headBytes: Int { ClosedCollection(owner: slot.entry).parts.cells.start - slot.entry.inlineBytes.start }
 
     /// Replaces the cells' bytes from `start` to `end`, and everything before `NamedBytes.closedRest`. Returns the key's entry.
     @inline(always)

@@ -48,19 +48,20 @@ struct FrameMerger {
         guard admitsFastMerge else { return applyAny(records) }
         var reader = ByteReader(records)
         guard let first = PlainRecord(&reader), first.place.database < partition.pointee.databaseCount else {
-            return records.isEmpty || applyOnlyAddition(records) || applySeveral(records)
+            return records.isEmpty || applyOnlyAddition(records)
+                || applySeveral(records, validUpTo: ByteReader(records))
         }
         if reader.isAtEnd {
             guard reader.latestStamp <= frame.stamp else { return false }
             return take(first) || applyAny(records)
         }
-        return applySeveral(records)
+        return applySeveral(records, validUpTo: reader)
     }
 
-    private func applySeveral(_ records: ByteView) -> Bool {
+    private func applySeveral(_ records: ByteView, validUpTo rest: ByteReader) -> Bool {
         if let staged = context.pointee.stagedFrame, apply(records, staged: staged) { return true }
         // Validate all records before changing anything.
-        var reader = ByteReader(records)
+        var reader = rest
         while !reader.isAtEnd {
             let start = reader
             var place = PlainRecord(&reader)?.place
@@ -190,11 +191,17 @@ struct FrameMerger {
 
     @inline(__always)
     private func apply(_ record: PlainRecord, to key: KeyHandle) -> Bool {
-        guard key.apply(record, stamp: frame.stamp, author: frame, position: key.slot(toMerge: record)) else {
-            return false
-        }
+        guard
+            key.apply(record, stamp: frame.stamp, author: frame, position: key.slot(toMerge: record))
+                || applyConcurrent(record, to: key)
+        else { return false }
         key.announceChange()
         return true
+    }
+
+    @inline(never)
+    private func applyConcurrent(_ record: PlainRecord, to key: KeyHandle) -> Bool {
+        ConcurrentValues.merge(record, of: frame, into: key) { conflicts.compare(record.value, with: key) }
     }
 
     // MARK: Additions
@@ -261,7 +268,7 @@ struct FrameMerger {
             if place.type.rules.hasStreamCells, delta.base != nil { context.pointee.streamReceipts?.note(place) }
             let handle = partition.handle(place, context)
             if let base = delta.base, !base.yields, base.scoreMark == nil {
-                conflicts.compare(base.value, with: handle)
+                base.value.withView { conflicts.compare($0, with: handle) }
             }
             if delta.base == nil, let group = handle.place.groupName, let stream = handle.collection {
                 partition.pointee.noteOvertaken(group.array, in: stream, by: frame)

@@ -9,7 +9,7 @@
 ///    20  [deadline i64] [key length u32] key, value
 ///
 /// A value is inline bytes, an inline integer, a `CountedBlock` (large), a `CompactCounter` (unsettled increments), a
-/// `MarkedValue` (unsettled EXPIRE), a `GeneralState` (other unsettled history), a collection that the entry owns, or
+/// `MarkedValue` (unsettled EXPIRE or concurrent SETs), a `GeneralState` (other unsettled history), a collection that the entry owns, or
 /// the `Stub` of a value on disk. Guarded by the partition lock.
 import A2Base
 import A2CIntrinsics
@@ -49,7 +49,7 @@ public struct Entry {
 
     @inline(__always)
     public var kind: Kind {
-        Kind(rawValue: address.load(fromByteOffset: 12, as: UInt8.self)).unsafelyUnwrapped
+        address.load(fromByteOffset: 12, as: Kind.self)
     }
 
     @inline(__always)

@@ -9,8 +9,6 @@ final class GeneralState {
     private(set) var stateBytes: Int
     /// Caches `KeyState.takesAdditions`.
     private var takesAdditions: Bool
-    /// Caches `KeyState.hasOnlyPlainValues`. The changes in place apply only to other states.
-    let hasOnlyPlainValues: Bool
     /// Caches the visible value, so that callers can borrow a view of it.
     private var shown: [UInt8]?
 
@@ -31,7 +29,6 @@ final class GeneralState {
     init(_ state: KeyState) {
         self.state = state
         stateBytes = 48 + state.footprintBytes
-        hasOnlyPlainValues = state.hasOnlyPlainValues
         takesAdditions = state.takesAdditions
     }
 
@@ -123,8 +120,6 @@ final class GeneralState {
 }
 
 extension Entry {
-    var hasOnlyPlainValues: Bool { kind == .general && general.takeUnretainedValue().hasOnlyPlainValues }
-
     func setHorizon(_ horizon: Int64) { general.takeUnretainedValue().horizon = horizon }
 }
 

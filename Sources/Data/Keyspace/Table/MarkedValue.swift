@@ -1,10 +1,14 @@
-/// A string with an unsettled EXPIRE, or a collection's lifetime marks, stored inside an entry without a heap
-/// allocation.
+/// A string with an unsettled EXPIRE or with `ConcurrentValues`, or a collection's lifetime marks, stored inside an entry
+/// without a heap allocation.
 ///
-/// A marked value is equivalent to a `KeyState` whose cell is one SET or empty. The entry's own deadline is the one in
-/// force.
+/// A marked value is equivalent to a `KeyState` whose cell is empty or has only SETs. It has either marks or losers. The
+/// entry's own deadline is the one in force.
 ///
-///     value = flags(1) where the text begins(1) [the SET's dot(8) [its deadline(8)]] marks text     marks: `CompactLifetime`
+///     value = head text
+///     head  = flags(4 bits) length of the head(12 bits) [the SET's dot(8) [its deadline(8)]] marks losers
+///
+/// `CompactLifetime` encodes the marks. Those of a collection have no text. Until they settle they may have unused bytes
+/// in its place, because a busy key gains and loses a mark with each request, and would otherwise move each time.
 import A2Base
 import A2CIntrinsics
 import A2CRDT
@@ -16,13 +20,35 @@ struct MarkedValue {
     private(set) var isSetSettled = false
     /// Points into the entry or state that this was read from.
     private(set) var text = ByteView.empty
+    /// The concurrent SETs before the winner, as `ConcurrentValues` encodes them.
+    private(set) var losers = ByteView.empty
     var marks = CompactLifetime()
+
+    /// The rest of the longest head is the flags, the dot and the count of no marks.
+    static let loserBytesMax = 4095 - 11
 
     private static let flagSet: UInt8 = 1
     private static let flagSetDeadline: UInt8 = 2
     private static let flagSetSettled: UInt8 = 4
 
     init() {}
+
+    init(_ text: ByteView, dot: Stamp, losers: ByteView) {
+        winner = WinningSet(dot: dot, deadline: nil)
+        self.text = text
+        self.losers = losers
+    }
+
+    /// The marks of a closed collection.
+    @inline(__always)
+    init(closed: (stamp: Stamp, value: ByteView)?) {
+        guard let closed else { return }
+        modified = closed.stamp
+        marks.read(from: closed.value.start + 2)
+    }
+
+    @inline(__always)
+    static func headBytes(at start: UnsafeRawPointer) -> Int { Int(start.loadUnaligned(as: UInt16.self) >> 4) }
 
     /// The entry must be of kind `.bytes`.
     init(plain entry: Entry, isSettled: Bool) {
@@ -35,12 +61,12 @@ struct MarkedValue {
     /// The entry must be of kind `.marked`.
     init(_ entry: Entry) {
         modified = entry.stamp
-        text = entry.markedText
-        let flags = entry.valueAddress.load(as: UInt8.self)
+        let flags = UInt8(truncatingIfNeeded: entry.valueAddress.loadUnaligned(as: UInt16.self))
         var at = entry.valueAddress + 2
         if flags & Self.flagSet != 0 {
             winner = WinningSet(dot: Stamp(rawValue: at.loadUnaligned(as: UInt64.self)), deadline: nil)
             isSetSettled = flags & Self.flagSetSettled != 0
+            text = entry.markedText
             at += 8
         }
         if flags & Self.flagSetDeadline != 0 {
@@ -48,6 +74,7 @@ struct MarkedValue {
             at += 8
         }
         marks.read(from: at)
+        if marks.isBlank { losers = entry.markedHead.dropFirst(at + 1 - entry.valueAddress) }
     }
 
     /// Calls `body` if the state has this form.
@@ -74,10 +101,14 @@ struct MarkedValue {
     }
 
     var state: KeyState {
-        let base = winner.map {
-            CellBase(dot: $0.dot, value: text.array, deadline: $0.deadline, isSettled: isSetSettled)
+        var bases: [CellBase] = []
+        ConcurrentValues.forEach(among: losers) { bases.append(CellBase(dot: $0, value: $1.array)) }
+        if let winner {
+            bases.append(
+                CellBase(dot: winner.dot, value: text.array, deadline: winner.deadline, isSettled: isSetSettled))
         }
-        return KeyState(modified: modified, base: base, lifetime: Lifetime(marks))
+        let cell = Cell(bases: bases, patches: [], runs: [], resets: [], settledSum: nil)
+        return KeyState(modified: modified, cell: cell, lifetime: Lifetime(marks))
     }
 
     /// The deadline of the entry. A collection has its deadline in the entry of its key.
@@ -88,10 +119,12 @@ struct MarkedValue {
 
     /// Whether a clear removes all of it.
     func isRemoved(by covers: (Stamp) -> Bool) -> Bool {
-        (winner.map { isSetSettled || covers($0.dot) } ?? true) && !marks.contains { !covers($0.dot) }
+        var isRemoved = (winner.map { isSetSettled || covers($0.dot) } ?? true) && !marks.contains { !covers($0.dot) }
+        ConcurrentValues.forEach(among: losers) { dot, _ in isRemoved = isRemoved && covers(dot) }
+        return isRemoved
     }
 
-    /// Stores this as a cell's state. `text` may point into the entry at `position`.
+    /// Stores this as a cell's state. `text` may point into the entry at `position`, but `losers` may not.
     func store(at position: SlotPosition?, for handle: KeyHandle) {
         let partition = handle.partition
         if winner == nil, marks.isBlank {
@@ -99,11 +132,13 @@ struct MarkedValue {
             return
         }
         let deadline = deadline
-        let headBytes = 2 + (winner == nil ? 0 : winner?.deadline == nil ? 8 : 16) + marks.storedBytes
+        let headBytes = headBytes
+        let waits = !partition.pointee.isStandalone && modified > partition.pointee.settleCut
         var entry: Entry
         if let present = position?.entry, present.kind == .marked,
             present.markedText.start == text.start || winner == nil,
-            present.storedValueLength == headBytes + text.count, present.hasDeadline == (deadline != nil)
+            case let unusedBytes = present.storedValueLength - headBytes - text.count,
+            unusedBytes == 0 || unusedBytes > 0 && winner == nil && waits, present.hasDeadline == (deadline != nil)
         {
             entry = present
             entry.stamp = modified
@@ -114,21 +149,27 @@ struct MarkedValue {
             entry = handle.move(text, to: .marked, after: headBytes, position, deadline: deadline, stamp: modified)
         }
         writeHead(to: entry.valueAddress, bytes: headBytes)
-        if !entry.waits, !partition.pointee.isStandalone, modified > partition.pointee.settleCut {
+        if waits, !entry.waits {
             entry.waits = true
             partition.pointee.waitingCounters.append(WaitingCounters.Place(handle, tick: modified.tick))
         }
     }
 
+    private var marksOffset: Int { 2 + (winner == nil ? 0 : winner?.deadline == nil ? 8 : 16) }
+
+    var headBytes: Int { marksOffset + marks.storedBytes + losers.count }
+
+    /// `bytes` is `headBytes`, which the caller has computed already.
     func writeHead(to start: UnsafeMutableRawPointer, bytes: Int) {
+        assert(losers.isEmpty || marks.isBlank, "concurrent values with marks")
         let flags =
             (winner == nil ? 0 : Self.flagSet) | (winner?.deadline == nil ? 0 : Self.flagSetDeadline)
             | (isSetSettled ? Self.flagSetSettled : 0)
-        start.storeBytes(of: flags, as: UInt8.self)
-        start.storeBytes(of: UInt8(bytes), toByteOffset: 1, as: UInt8.self)
+        start.storeBytes(of: UInt16(bytes << 4) | UInt16(flags), as: UInt16.self)
         if let winner { start.storeBytes(of: winner.dot.rawValue, toByteOffset: 2, as: UInt64.self) }
         if let deadline = winner?.deadline { start.storeBytes(of: deadline, toByteOffset: 10, as: Int64.self) }
-        marks.write(to: start + bytes - marks.storedBytes)
+        marks.write(to: start + marksOffset)
+        if !losers.isEmpty { a2_memory_copy(start + bytes - losers.count, losers.start, losers.count) }
     }
 
     /// Stores it as `KeyState.settle` or `settleMarks` would leave it. Returns false, and changes nothing, if the
@@ -143,7 +184,7 @@ struct MarkedValue {
         }
         let deadline = deadline
         guard !isStandalone, (deadline ?? .max) > cut.unixMilliseconds, !handle.isKeptUnsettled else { return false }
-        if modified <= cut || marks.isBlank && winner?.dot == modified {
+        if modified <= cut || marks.isBlank && losers.isEmpty && winner?.dot == modified {
             _ = handle.move(text, to: .bytes, after: 0, position, deadline: deadline, stamp: modified)
             return true
         }
@@ -156,5 +197,9 @@ struct MarkedValue {
 extension Entry {
     /// Valid only for kind `.marked`.
     @inline(__always)
-    var markedText: ByteView { inlineBytes.dropFirst(Int(valueAddress.load(fromByteOffset: 1, as: UInt8.self))) }
+    var markedText: ByteView { inlineBytes.dropFirst(MarkedValue.headBytes(at: valueAddress)) }
+
+    /// Valid only for kind `.marked`.
+    @inline(__always)
+    var markedHead: ByteView { inlineBytes.slice(0, MarkedValue.headBytes(at: valueAddress)) }
 }

@@ -179,11 +179,12 @@ extension WaitingCounters.Place {
     /// Most marks of a closed collection are too recent, or have nothing to drop, and opening it would cost more than its
     /// write did. Returns false, and changes nothing, if it must be opened.
     private func settlesClosed(_ owner: Entry, upTo cut: Stamp, _ partition: inout Partition) -> Bool {
-        guard owner.isClosed, ClosedCollection(owner: owner).isHashInMemory, !partition.isStandalone,
-            hash == partition.tables[Int(database)].deadlineHash
-        else { return false }
-        var value = MarkedValue()
-        ClosedCollection(owner: owner).withMarks { value = MarkedValue($0) }
+        guard owner.isClosed, ClosedCollection(owner: owner).isHashInMemory, !partition.isStandalone else {
+            return false
+        }
+        // All fields of a closed hash are plain.
+        guard hash == partition.tables[Int(database)].deadlineHash else { return true }
+        let value = MarkedValue(closed: ClosedCollection(owner: owner).parts.marks)
         guard value.modified <= cut else {
             partition.waitingCounters.append(written(at: value.modified))
             return true
@@ -193,6 +194,10 @@ extension WaitingCounters.Place {
             value.marks[0].deadline > cut.unixMilliseconds, value.marks[0].deadline != Lifetime.never
         else { return false }
         owner.waits = false
+        let table = partition.changeableTable(Int(database))
+        if let slot = table.pointee.find(keyHash, where: { $0.address == owner.address }) {
+            ClosedCollection(owner: owner).trimMarks(at: slot, &partition)
+        }
         return true
     }
 

@@ -3,8 +3,7 @@ import A2Base
 import A2CRDT
 
 struct WaitingKeys {
-    /// A pass takes a key only if its cut has reached the stamp.
-    private var order: [(key: DatabaseKey, awaited: Stamp)] = []
+    private var order: [DatabaseKey] = []
     /// Looked up, never iterated.
     private var members: Set<DatabaseKey> = []
     /// The cut at the last pass. There is nothing to do until it advances.
@@ -20,32 +19,28 @@ struct WaitingKeys {
 
     func contains(_ key: DatabaseKey) -> Bool { members.contains(key) }
 
-    mutating func insert(_ key: DatabaseKey, waitingFor awaited: Stamp = .zero) {
+    mutating func insert(_ key: DatabaseKey) {
         if members.contains(key) { return }
         let key = names.share(key)
         members.insert(key)
-        order.append((key, awaited))
+        order.append(key)
     }
 
     /// Drops the cells that no longer have the general form.
     mutating func prune(in partition: borrowing Partition) {
         guard pruning.isDue(count: count, liveMax: partition.owningEntries) else { return }
-        let kept = order.filter { $0.key.withPlace { partition.looseEntry(at: $0)?.kind == .general } }
+        let kept = order.filter { $0.withPlace { partition.looseEntry(at: $0)?.kind == .general } }
         order = []
         members = []
         names = SharedKeyNames()
-        for (key, awaited) in kept { insert(key, waitingFor: awaited) }
+        for key in kept { insert(key) }
         pruning.note(kept: count)
     }
 
     mutating func take(at cut: Stamp) -> [DatabaseKey] {
         self.cut = cut
-        var due: [DatabaseKey] = []
         names = SharedKeyNames()
-        for (key, awaited) in exchange(&order, with: []) {
-            if awaited <= cut { due.append(key) } else { order.append((names.share(key), awaited)) }
-        }
-        if order.isEmpty { members.removeAll(keepingCapacity: true) } else { members.subtract(due) }
-        return due
+        members.removeAll(keepingCapacity: true)
+        return exchange(&order, with: [])
     }
 }
