@@ -2,8 +2,9 @@
 ///
 /// All loops write to one ring. Space is reserved under the lock of the entry's partition, so a partition's entries are
 /// in the order in which they were applied. The bytes may be copied later, so each entry is preceded by a word that is
-/// written last. A position counts bytes since the node started and never wraps. A peer that falls more than the
-/// capacity behind does not slow down writers: it catches up from the log or by state transfer.
+/// written last. A position counts bytes and never wraps; a node with a data directory begins above the positions of
+/// its earlier runs. A peer that falls more than the capacity behind does not slow down writers: it catches up from
+/// the log or by state transfer.
 ///
 /// Only the part of the ring that a reader may need is resident; see `releaseMemory`.
 ///

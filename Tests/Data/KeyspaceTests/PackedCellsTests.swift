@@ -286,7 +286,7 @@ private struct Fuzzer: ~Copyable {
             default: remove()
             }
             if !model.isEmpty, random.below(8) == 0 { closeAndOpen() }
-            var mover = BlockMover(memory, scope: .everything, stepsMax: .max)
+            var mover = BlockRelocator(memory, scope: .everything, stepsMax: .max)
             var index = 0
             while cells.moveBlock(at: index, &mover) { index += 1 }
             if step % (steps / 12) == 0 { try check() }

@@ -8,7 +8,7 @@ import A2TestSupport
 import Testing
 
 /// A move that node 1 runs, while a client of each node increments a CRDT key and a strong key of its own.
-private final class MoveStory {
+private final class MigrationStory {
     let redis: SimulatedRedis
     var allowsErrors = false
     private let cluster: SimulatedCluster
@@ -113,7 +113,7 @@ private let regions = Layout(regions: [1, 1, 1])
         "A node on a directory from before the last switch sends no write to the wrong side", arguments: [false, true])
     func olderDirectory(wasSwitched: Bool) {
         simulate(Layout(copies: 2)) { cluster in
-            let move = MoveStory(cluster, hasKeyspace: false)
+            let move = MigrationStory(cluster, hasKeyspace: false)
             move.stopClients()
             move.turn(toSwitched: wasSwitched)
             let node = cluster[3]
@@ -142,7 +142,7 @@ private let regions = Layout(regions: [1, 1, 1])
     @Test("The node that runs a switch leaves only after it", arguments: [false, true])
     func leaveDuringSwitch(wasSwitched: Bool) {
         simulate(Layout()) { cluster in
-            let story = MoveStory(cluster, hasKeyspace: false)
+            let story = MigrationStory(cluster, hasKeyspace: false)
             story.stopClients()
             story.turn(toSwitched: wasSwitched)
             cluster.delaying(cluster.paths(cluster[1]), microseconds: 50_000) {
@@ -158,7 +158,7 @@ private let regions = Layout(regions: [1, 1, 1])
     @Test("Clients see no error on the way there, back, and there again", arguments: [regions, Layout(copies: 2)])
     func thereAndBack(layout: Layout) {
         simulate(layout) { cluster in
-            let story = MoveStory(cluster, hasKeyspace: true)
+            let story = MigrationStory(cluster, hasKeyspace: true)
             for isSwitched in [true, false, true] {
                 story.turn(toSwitched: isSwitched)
                 cluster.expect("A2.KEYSPACE OF s:", at: 2, gives: isSwitched ? "db0-s:" : "")
@@ -169,7 +169,7 @@ private let regions = Layout(regions: [1, 1, 1])
 
     @Test("The cluster keeps its strong keys if the old server is lost just after the way back") func lostSource() {
         simulate(Layout()) { cluster in
-            let story = MoveStory(cluster, hasKeyspace: true)
+            let story = MigrationStory(cluster, hasKeyspace: true)
             story.turn(toSwitched: true)
             story.stopClients()
             let count = cluster.ask(cluster[1], "GET s:2").text ?? ""
@@ -188,7 +188,7 @@ private let regions = Layout(regions: [1, 1, 1])
         arguments: [regions, Layout(copies: 2)])
     func cancellation(layout: Layout) {
         simulate(layout) { cluster in
-            let story = MoveStory(cluster, hasKeyspace: true)
+            let story = MigrationStory(cluster, hasKeyspace: true)
             for isSwitched in [true, false] { story.turn(toSwitched: isSwitched) }
             story.stopClients()
             cluster.ask(cluster[1], "A2.MIGRATION CANCEL")
@@ -222,7 +222,7 @@ private let regions = Layout(regions: [1, 1, 1])
         arguments: Victim.allCases)
     func crashes(victim: Victim) {
         simulate(regions) { cluster in
-            let story = MoveStory(cluster, hasKeyspace: true)
+            let story = MigrationStory(cluster, hasKeyspace: true)
             story.allowsErrors = true
             let forward = ["preparing", "freezing", "closed", "switched"]
             for phase in forward + ["returning", "draining", "drained", "returned"] {
@@ -247,7 +247,7 @@ private let regions = Layout(regions: [1, 1, 1])
 
     @Test("The source is closed only after a distant node's last command") func distantNode() {
         simulate(Layout(), mutation: MigrationFaults.votesBeforeDrain, symptom: "NOREPLICAS") { cluster in
-            let story = MoveStory(cluster, hasKeyspace: false)
+            let story = MigrationStory(cluster, hasKeyspace: false)
             cluster.network.path(from: 3, to: story.redis.machine.number).delayMicroseconds = 300_000
             cluster.pass(milliseconds: 50)
             story.turn(toSwitched: true)
@@ -257,7 +257,7 @@ private let regions = Layout(regions: [1, 1, 1])
 
     @Test("The cluster serves only after the source's last write") func slowStream() {
         simulate(Layout(), mutation: MigrationFaults.skipsCatchUp, symptom: ", not ") { cluster in
-            let story = MoveStory(cluster, hasKeyspace: false)
+            let story = MigrationStory(cluster, hasKeyspace: false)
             story.redis.streamDelayMilliseconds = 100
             story.turn(toSwitched: true)
             story.end()
@@ -266,7 +266,7 @@ private let regions = Layout(regions: [1, 1, 1])
 
     @Test("The source serves again only after the last write of every region") func lastWrites() {
         simulate(regions, mutation: MigrationFaults.skipsLastWrites, symptom: ", not ") { cluster in
-            let story = MoveStory(cluster, hasKeyspace: false)
+            let story = MigrationStory(cluster, hasKeyspace: false)
             for isSwitched in [true, false] { story.turn(toSwitched: isSwitched) }
             story.end()
         }
@@ -275,7 +275,7 @@ private let regions = Layout(regions: [1, 1, 1])
     @Test("A member that loses power after the switch does not return to the source") func forgottenVote() {
         simulate(Layout(fsync: "everysec"), mutation: MigrationFaults.votesBeforeSync, symptom: "forwarding") {
             cluster in
-            let story = MoveStory(cluster, hasKeyspace: false)
+            let story = MigrationStory(cluster, hasKeyspace: false)
             story.end()
             story.redis.start()
             cluster.pass(milliseconds: 2000 + cluster.random(below: 1000))

@@ -71,7 +71,7 @@ struct CollectionStorage: ~Copyable {
         return table.bucketBytes - before
     }
 
-    func moveOverflowBuckets(at position: UInt64, _ mover: inout BlockMover) {
+    func moveOverflowBuckets(at position: UInt64, _ mover: inout BlockRelocator) {
         table.moveOverflowBuckets(at: position, &mover)
     }
 

@@ -1,4 +1,4 @@
-/// The expiry sweep. Expiry is a function of state and time, so this file only reclaims memory.
+/// The expiry sweep. Expiry is a function of state and time, so the sweep only reclaims memory and notifies listeners.
 ///
 /// A read never returns a key past its deadline, reclaimed or not. The sweep scans partitions in slices and frees keys
 /// that are expired and causally stable. It visits only the ranges that the `DeadlineIndex` shows as due, and rests

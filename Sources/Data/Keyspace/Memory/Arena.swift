@@ -85,7 +85,7 @@ struct BlockMemory {
 }
 
 /// Moves blocks during one slice of a compaction, and counts the work.
-struct BlockMover {
+struct BlockRelocator {
     enum Scope {
         case evacuatingSpans
         /// For tests.

@@ -41,7 +41,7 @@ struct Compaction {
         case .selecting(let spansLeft, let bytesLeft):
             select(in: &arena.allocator.pointee, spansLeft: spansLeft, bytesLeft: bytesLeft, stepsMax: stepsMax)
         case .moving:
-            var mover = BlockMover(arena.blocks, scope: .evacuatingSpans, stepsMax: stepsMax)
+            var mover = BlockRelocator(arena.blocks, scope: .evacuatingSpans, stepsMax: stepsMax)
             if walk.advance(through: tables, &mover) { phase = .reopening(spansLeft: .max) }
             movedCount += mover.movedCount
         case .reopening(let spansLeft): reopen(in: &arena.allocator.pointee, spansLeft: spansLeft, stepsMax: stepsMax)
@@ -100,7 +100,7 @@ private struct BlockWalk {
     private var pending: [OpenCollection] = []
 
     /// Returns whether the walk has ended.
-    mutating func advance(through tables: UnsafeMutableBufferPointer<Table>, _ mover: inout BlockMover) -> Bool {
+    mutating func advance(through tables: UnsafeMutableBufferPointer<Table>, _ mover: inout BlockRelocator) -> Bool {
         while mover.stepsLeft > 0 {
             mover.count(steps: 1)
             if let collection = pending.popLast() {
@@ -116,7 +116,7 @@ private struct BlockWalk {
         return false
     }
 
-    private mutating func moveKey(at slot: SlotPosition, _ mover: inout BlockMover) {
+    private mutating func moveKey(at slot: SlotPosition, _ mover: inout BlockRelocator) {
         let bytes = slot.entry.kind == .collection ? slot.entry.ownerBytes : slot.entry.allocatedBytes
         mover.move(slot.entry.address, bytes: bytes) { slot.point(at: Entry(address: $0)) }
         let owner = slot.entry
@@ -128,7 +128,7 @@ private struct BlockWalk {
         pending.append(OpenCollection(database: database, key: owner.key.array, type: owner.valueType))
     }
 
-    private mutating func moveCells(of open: OpenCollection, in table: borrowing Table, _ mover: inout BlockMover) {
+    private mutating func moveCells(of open: OpenCollection, in table: borrowing Table, _ mover: inout BlockRelocator) {
         let hashSeed = table.hashSeed
         let slot = table.find(open.key.withView { keyHash($0, seed: hashSeed) }) { entry in
             entry.valueType == open.type && !entry.isClosed && open.key.withView(entry.matches)
@@ -199,7 +199,7 @@ extension Partition {
             guard arena.liveBytes > 0 || ownedBytes > 0 else { return }
             settleTouched(.zero)
             var walk = BlockWalk()
-            var mover = BlockMover(arena.blocks, scope: .everything, stepsMax: .max)
+            var mover = BlockRelocator(arena.blocks, scope: .everything, stepsMax: .max)
             _ = walk.advance(through: .init(start: tables, count: databaseCount), &mover)
         }
     #endif

@@ -47,7 +47,7 @@ struct CellSequence {
     }
 
     /// See `PackedCells.moveBlock`.
-    mutating func moveBlock(at index: Int, _ mover: inout BlockMover) -> Bool {
+    mutating func moveBlock(at index: Int, _ mover: inout BlockRelocator) -> Bool {
         guard index < blocks.high - blocks.low else { return false }
         blocks.change(blocks.low + index) { $0.move(&mover) }
         return true

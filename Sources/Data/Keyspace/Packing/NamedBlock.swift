@@ -34,7 +34,7 @@ struct NamedBlock {
 
     func free(in memory: BlockMemory) { memory.free(address, footprintBytes) }
 
-    mutating func move(_ mover: inout BlockMover) { mover.move(address, bytes: footprintBytes) { address = $0 } }
+    mutating func move(_ mover: inout BlockRelocator) { mover.move(address, bytes: footprintBytes) { address = $0 } }
 
     /// The length of the stamps and cells. Offsets count from the first stamp.
     @inline(__always)

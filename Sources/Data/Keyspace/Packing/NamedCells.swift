@@ -69,7 +69,7 @@ struct NamedCells {
     }
 
     /// See `PackedCells.moveBlock`.
-    mutating func moveBlock(at bucket: Int, _ mover: inout BlockMover) -> Bool {
+    mutating func moveBlock(at bucket: Int, _ mover: inout BlockRelocator) -> Bool {
         guard bucket < bucketCount else { return false }
         if isSmall { small?.move(&mover) } else { buckets[bucket]?.move(&mover) }
         return true

@@ -43,7 +43,7 @@ struct PackedCells: ~Copyable {
     }
 
     /// Offers one block to the mover. Returns false if the index is past the last block.
-    mutating func moveBlock(at index: Int, _ mover: inout BlockMover) -> Bool {
+    mutating func moveBlock(at index: Int, _ mover: inout BlockRelocator) -> Bool {
         layout == .sequence ? sequence.moveBlock(at: index, &mover) : named.moveBlock(at: index, &mover)
     }
 

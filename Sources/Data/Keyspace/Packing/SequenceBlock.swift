@@ -61,7 +61,7 @@ struct SequenceBlock {
 
     func free(in memory: BlockMemory) { memory.free(header, footprintBytes) }
 
-    mutating func move(_ mover: inout BlockMover) {
+    mutating func move(_ mover: inout BlockRelocator) {
         mover.move(header, bytes: footprintBytes) { header = $0.assumingMemoryBound(to: Header.self) }
     }
 

@@ -407,7 +407,7 @@ struct Table: ~Copyable {
         return end(of: position)
     }
 
-    func moveOverflowBuckets(at position: UInt64, _ mover: inout BlockMover) {
+    func moveOverflowBuckets(at position: UInt64, _ mover: inout BlockRelocator) {
         var previous = bucket(for: position)
         while let bucket = previous, let overflow = bucket.link {
             mover.move(overflow.address, bytes: Bucket.bytes) { bucket.setLink(Bucket($0)) }

@@ -79,12 +79,12 @@ struct InfoReport {
     let readings: ProcessReadings
     let baseline: ProcessReadings
     let counts: LoopCounts.Values
-    let survey: KeyspaceCensus
+    let survey: KeyCensus
     let cluster: ClusterReport
     let nowMilliseconds: Int64
     let nowMicroseconds: Int64
 
-    init(_ call: borrowing Invocation, _ survey: KeyspaceCensus) {
+    init(_ call: borrowing Invocation, _ survey: KeyCensus) {
         self.survey = survey
         node = call.node
         cluster = call.node.clusterReport

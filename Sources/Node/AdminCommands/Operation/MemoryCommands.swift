@@ -74,7 +74,7 @@ private func memoryStatistics(_ call: inout Invocation) throws(CommandError) {
     call.effect = .walk(SurveyWalk(call.node) { call, survey in replyMemoryStatistics(&call, survey) })
 }
 
-private func replyMemoryStatistics(_ call: inout Invocation, _ survey: KeyspaceCensus) {
+private func replyMemoryStatistics(_ call: inout Invocation, _ survey: KeyCensus) {
     let readings = call.node.process.readings()
     let memory = call.node.memory.usedAndPeakBytes()
     let data = call.node.memory.dataBytes

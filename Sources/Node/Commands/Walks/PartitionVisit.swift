@@ -55,7 +55,7 @@ public struct PartitionVisit {
     public func keyCount(database: Int) -> Int { partition.pointee.count(database: database) }
     func hash(of name: ByteView) -> UInt64 { partition.pointee.hash(of: name) }
     public func position(of key: WalkedKey) -> UInt64 { partition.pointee.hash(of: key.name) }
-    func add(to survey: inout KeyspaceCensus) { survey.add(partition.pointee) }
+    func add(to survey: inout KeyCensus) { survey.add(partition.pointee) }
 
     /// The partition must be `StoredSource.partition`.
     public var storedSource: StoredSource { StoredSource(partition, context) }

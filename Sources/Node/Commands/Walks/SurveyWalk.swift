@@ -3,7 +3,7 @@ import A2Base
 import A2Keyspace
 import A2NodeState
 
-public struct KeyspaceCensus {
+public struct KeyCensus {
     public struct Database {
         public var keys = 0
         public var volatileKeys = 0
@@ -50,15 +50,15 @@ public struct KeyspaceCensus {
 
 public final class SurveyWalk: Walk {
     private let node: Node
-    private var survey: KeyspaceCensus
-    private let reply: (inout Invocation, KeyspaceCensus) -> Void
+    private var survey: KeyCensus
+    private let reply: (inout Invocation, KeyCensus) -> Void
 
     /// `reply` is called after all partitions have been visited.
-    public init(_ node: Node, reply: @escaping (inout Invocation, KeyspaceCensus) -> Void) {
+    public init(_ node: Node, reply: @escaping (inout Invocation, KeyCensus) -> Void) {
         self.node = node
         self.reply = reply
-        survey = KeyspaceCensus(
-            databases: Array(repeating: KeyspaceCensus.Database(), count: node.clientDatabaseCount))
+        survey = KeyCensus(
+            databases: Array(repeating: KeyCensus.Database(), count: node.clientDatabaseCount))
         for report in KeyspaceReport.all(on: node) where report.keyspace.definition.database < survey.databases.count {
             survey.databases[report.keyspace.definition.database].keys += report.summary.keys
             survey.databases[report.keyspace.definition.database].volatileKeys += report.summary.volatileKeys

@@ -1,4 +1,4 @@
-/// String escaping for all JSON that a2 writes. Not for the hot path.
+/// String escaping for the JSON of reports, logs and tools. Documents have their own. Not for the hot path.
 public enum JSONSpelling {
     /// Quoted, with line breaks and terminal control characters escaped. Also valid TOML.
     public static func quoted(_ text: String) -> String { JSONValue.text(text).text }
