@@ -35,6 +35,7 @@ extension Regions {
     }
 
     private static let withoutRoot = "0 DEL k; 1 JSON.ARRAPPEND k $.a 2"
+    private static let overtakingKey = #"0 DEL k; sync; 0 JSON.MERGE k $ {"a":1}; 0>1; 1 JSON.MERGE k $ {"b":2}"#
 
     static let stories = [
         story(
@@ -65,6 +66,21 @@ extension Regions {
             "a patch keeps a member that has overtaken its object",
             #"0 JSON.MERGE k $ {"o":{"a":1}}; 0>1; 1 JSON.MERGE k $.o {"b":2}; 1>2; 2 JSON.MERGE k $ {"o":{"c":3}}"#,
             #"{"a":1,"b":2,"c":3}"#, asking: "JSON.GET k .o"),
+        story(
+            "a patch keeps a member that has overtaken the key",
+            overtakingKey + #"; 1>2; 2 JSON.MERGE k $ {"c":3}"#, #"{"a":1,"b":2,"c":3}"#),
+        story(
+            "a patch keeps the members of an object that has overtaken the key",
+            #"0 DEL k; sync; 0 JSON.MERGE k $ {"o":{}}; 0>1; 1 JSON.MERGE k $.o {"b":2}; 1>2; "#
+                + #"2 JSON.MERGE k $ {"o":{"c":3}}"#, #"{"o":{"b":2,"c":3}}"#),
+        story(
+            "a patch keeps a member that has overtaken the new root",
+            #"0 JSON.SET k $ 1; sync; 0 JSON.MERGE k $ {"a":1}; 0>1; 1 JSON.MERGE k $ {"b":2}; 1>2; "#
+                + #"2 JSON.MERGE k $ {"c":3}"#, #"{"a":1,"b":2,"c":3}"#),
+        story(
+            "a patch that creates the key does not take the edits of a deleted one",
+            #"0 DEL k; 0 JSON.MERGE k $ {"a":1}; sync; 0 DEL k; 1 JSON.MERGE k $ {"b":2}; sync; "#
+                + #"2 JSON.MERGE k $ {"c":3}"#, #"{"c":3}"#),
         story("a copy is a new value", "0 COPY k l; 0 RENAME l k; 1 JSON.ARRAPPEND k $.a 2", #"{"a":[1],"n":1}"#),
         story(
             "a new root keeps a concurrent TTL", "0 JSON.SET k $.n 2; 0 JSON.SET k $ 1; 1 PEXPIREAT k 4000000000000",
@@ -73,6 +89,17 @@ extension Regions {
 
     @Test("All members show the same", arguments: stories)
     func conflict(story: Story) { story.check(members: 3) }
+
+    @Test("A patch is refused while a member and a deadline have overtaken the key")
+    func overtakingDeadline() {
+        var regions = Regions(3)
+        for step in Self.overtakingKey.split(separator: "; ") + ["1 EXPIRE k 100", "1>2"] { regions.play(String(step)) }
+        #expect(regions.run(2, #"JSON.MERGE k $ {"c":3}"#).leaves.first?.hasPrefix("TRYAGAIN") == true)
+        regions.play("0>2")
+        #expect(regions.run(2, #"JSON.MERGE k $ {"c":3}"#) == .ok)
+        regions.synchronize()
+        #expect(regions.answers("JSON.GET k") == [#"{"a":1,"b":2,"c":3}"#])
+    }
 
     @Test(
         "Edits that belong to no value are removed once they have settled",

@@ -26,6 +26,18 @@ extension Entry {
     var lacksRoot: Bool { valueType.hasRootCell && !isClosed && !collection.holdsRoot }
 }
 
+extension KeyHandle {
+    /// For a missing key: the cells of its document, if one of them may be an edit that has arrived before the root.
+    public var earlyEdits: CollectionHandle? {
+        guard let collection = values.collection(.json), !collection.showsRoot,
+            !collection.isExpired(at: nowMilliseconds)
+        else { return nil }
+        let document = CollectionHandle(key: self, collection: collection)
+        let cells = OrderedCells(document)
+        return (0..<cells.count).contains(where: cells.mayBeEarly) ? document : nil
+    }
+}
+
 /// The cells of a document, numbered: first the loose ones and then the packed ones, each in the order of their names. A
 /// position in the order of all cells would cost a search of one form for each cell of the other. Valid until the next write.
 public struct OrderedCells {
@@ -136,6 +148,20 @@ struct CellLookups {
 }
 
 extension CollectionHandle {
+    /// Creates the key around its `earlyEdits`, without the clear that would remove them. The frame of the awaited root
+    /// has a clear, which removes what other nodes may keep of an expired key.
+    ///
+    /// Returns false, and changes nothing, if the key has a deadline or another type, which only a clear removes.
+    public func refill() -> Bool {
+        guard !isContested, !collection.pointee.owner.hasDeadline, collection.pointee.draftedDeadline == 0 else {
+            return false
+        }
+        key.openDraft()
+        key.partition.pointee.touch(collection)
+        collection.pointee.isRefilled = true
+        return true
+    }
+
     /// The stamp of the frame that is being written.
     public func stampForWrite() -> Stamp { key.partition.pointee.stampForWrite(&key.context.pointee) }
 

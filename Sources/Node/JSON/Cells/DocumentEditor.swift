@@ -169,7 +169,9 @@ public struct DocumentEditor {
 
     mutating func replaceRoot(with value: ParsedValue, salt: UInt64?) throws(CommandError) {
         dropped.insert(root.name)
+        let sparesEarly = keepsEarlyEdits && salt != nil && value.packed == ParsedValue.emptyObject.packed
         for place in 0..<root.cells.count where !root.cells.isRoot(place) {
+            if sparesEarly, root.cells.mayBeEarly(place) { continue }
             try noteRemoval(ofCell: root.cells.name(at: place))
         }
         let change = Change.value(name: ValueType.rootCellName.array, salt: salt, order: [], packed: value.packed)

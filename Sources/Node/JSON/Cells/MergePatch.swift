@@ -78,9 +78,14 @@ extension KeyHandle {
         }
         let cellCount = patch.withValue(\.cellCountAsPatch)
         try admit(cellCount, patch.packed.count + cellCount * (DocumentEditor.cellBytes + NodeName.prefixBytes))
-        guard let document = makeCollection(.json) else { throw .wrongType }
+        let early = earlyEdits
+        if early?.refill() == false {
+            throw .fixed("TRYAGAIN Another node has created this document, and only a part of it has arrived here")
+        }
+        guard let document = early ?? makeCollection(.json) else { throw .wrongType }
         let salt = ValueCell.salt(ofNew: ParsedValue.emptyObject.packed)
         var editor = DocumentEditor(document)
+        editor.keepsEarlyEdits = true
         try editor.replaceRoot(with: .emptyObject, salt: salt)
         try editor.addMembers(of: patch, to: NodeName(cellName: ValueType.rootCellName.array, salt: salt))
         editor.commit()
