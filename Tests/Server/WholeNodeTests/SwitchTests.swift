@@ -139,6 +139,19 @@ private let regions = Layout(regions: [1, 1, 1])
         }
     }
 
+    @Test("Shard channels are refused until the switch") func shardChannels() {
+        simulate(Layout(regions: [1])) { cluster in
+            let story = MoveStory(cluster, hasKeyspace: false)
+            story.stopClients()
+            for line in ["SPUBLISH c m", "SSUBSCRIBE c"] {
+                cluster.expect(line, at: 1, gives: "ERR This command cannot be forwarded")
+            }
+            story.turn(toSwitched: true)
+            cluster.expect("SPUBLISH c m", at: 1, gives: "0")
+            story.end()
+        }
+    }
+
     @Test("The node that runs a switch leaves only after it", arguments: [false, true])
     func leaveDuringSwitch(wasSwitched: Bool) {
         simulate(Layout()) { cluster in

@@ -104,6 +104,10 @@ extension CommandSpec.Reference {
         }
         // A cursor is at the source, which has run its aggregation.
         if pointee.spread.waitsForPeers || flags.contains(.usesCursor) { return .source }
+        // No pattern matches shard channels, so `MigrationMember` could not bring their messages.
+        if ByteView(pointee.name) == ByteView("SPUBLISH") || ByteView(pointee.name) == ByteView("SSUBSCRIBE") {
+            return .refused
+        }
         // Subscriptions stay here, and `MigrationMember` brings them the source's messages.
         if flags.contains(.pubsub) { return flags.mayWrite ? .source : .unaffected }
         switch pointee.reach {

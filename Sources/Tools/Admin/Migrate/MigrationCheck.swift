@@ -78,8 +78,8 @@ struct MigrationCheck {
             try checkPermissions(connection)
         }
         for obstacle in try ActiveReplicas(source, tool)?.obstacles() ?? [] { report(obstacle: obstacle) }
-        if source.connections.count > 1, data.calls["spublish"] != nil {
-            report(obstacle: "the source uses SPUBLISH, whose messages do not reach a2's subscribers before the switch")
+        if data.calls["spublish"] != nil {
+            report(obstacle: "the source uses SPUBLISH, which a2 refuses until the switch, as it does SSUBSCRIBE")
         }
         if status.phase == nil, !source.databases.isWhole { try checkLibraries() }
         try checkUsers()
