@@ -29,6 +29,17 @@ import Testing
         }
     }
 
+    @Test("SCRIPT FLUSH also removes the copies that forwarded calls have left") func flushedScript() {
+        simulate(Layout(regions: [2], copies: 1)) { cluster in
+            let hash = cluster.ask(cluster[1], "SCRIPT LOAD return(1)").text ?? ""
+            let calls = (0..<8).map { "EVALSHA \(hash) 1 k\($0)" }
+            for call in calls { cluster.expect(call, at: 1, gives: "1") }
+            cluster.ask(cluster[1], "SCRIPT FLUSH")
+            cluster.pass(milliseconds: 500)
+            for id in 1...2 { for call in calls { cluster.expect(call, at: id, gives: "NOSCRIPT") } }
+        }
+    }
+
     @Test("A query that needs a keyspace waits for the forwarded commands before it") func pipelinedQuery() {
         simulate(Layout(regions: [2], copies: 1, hasKeyspace: true)) { cluster in
             cluster.ask(cluster[1], "FT.CREATE products SCHEMA title TEXT")

@@ -24,7 +24,10 @@ extension Executor {
             case .written(StoredUsers.database, let key):
                 if key.withView(StoredSource.hasKey) { readSource() } else { readUsers() }
             case .changed(let database, let key, let type, let element):
-                if database == StoredCode.database { node.scripts.noteChange(key: key, type: type, element: element) }
+                if database == StoredCode.database {
+                    if element == nil, key.withView({ $0 == StoredCode.scripts.key }) { followScriptFlush() }
+                    node.scripts.noteChange(key: key, type: type, element: element)
+                }
                 node.listeners.replicas.note(WaitedKey(database: database, name: key), type: type, element: element)
             case .written(StoredCode.database, _): break
             case .written(QuotaLedger.database, let key):
@@ -55,6 +58,11 @@ extension Executor {
             }
         }
         context.pointee.announcements.removeAll(keepingCapacity: context.pointee.announcements.count < 1024)
+    }
+
+    /// The first SCRIPT LOAD clears the stored scripts too, and must not take the text of a request that is under way.
+    private func followScriptFlush() {
+        withStoredCode { if !$0.key(.scripts).exists { node.scripts.removeBrought() } }
     }
 
     private func notifyWaiters(_ key: WaitedKey, _ hasServed: Bool) {

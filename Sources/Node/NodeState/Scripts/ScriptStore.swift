@@ -51,6 +51,8 @@ public final class ScriptStore: Sendable {
         var scripts: [ScriptHash: Script] = [:]
         var oldestFirst: ArraySlice<ScriptHash> = []
         var bytes = 0
+        /// The scripts that only the requests of other nodes have brought.
+        var brought: Set<ScriptHash> = []
     }
 
     private let texts = Guarded(Texts())
@@ -114,10 +116,13 @@ public final class ScriptStore: Sendable {
     public var evaluated: (count: Int, bytes: Int) { texts.withLock { ($0.scripts.count, $0.bytes) } }
 
     /// Caches a script from EVAL, so that EVALSHA finds it until it is evicted.
-    public func remember(_ script: Script) {
+    public func remember(_ script: Script, isBrought: Bool = false) {
         texts.withLock { texts in
+            if !isBrought { texts.brought.remove(script.hash) }
             guard texts.scripts.updateValue(script, forKey: script.hash) == nil else { return }
+            if isBrought { texts.brought.insert(script.hash) }
             while texts.bytes > Self.bytesMax, let oldest = texts.oldestFirst.popFirst() {
+                texts.brought.remove(oldest)
                 texts.bytes -= (texts.scripts.removeValue(forKey: oldest)?.text.count ?? 0) + Self.bytesPerScript
             }
             texts.oldestFirst.append(script.hash)
@@ -128,9 +133,21 @@ public final class ScriptStore: Sendable {
     /// For a request from another node, which brings the `texts` once this node has asked for them.
     public func knows(_ hashes: [[UInt8]], afterAdding texts: [[UInt8]]) -> Bool {
         for text in texts {
-            if let script = text.withView({ try? Script($0, ScriptHash(of: $0)) }) { remember(script) }
+            if let script = text.withView({ try? Script($0, ScriptHash(of: $0)) }) { remember(script, isBrought: true) }
         }
         return !texts.isEmpty || hashes.allSatisfy { $0.withView { ScriptHash(digits: $0) }.flatMap(find) != nil }
+    }
+
+    /// Call when another node has flushed the loaded scripts. A forwarded EVALSHA may have left a copy of one here, which
+    /// would keep running. Call before `noteChange`, so that the threads drop their compiled code too.
+    public func removeBrought() {
+        texts.withLock { texts in
+            let brought = exchange(&texts.brought, with: [])
+            for hash in brought {
+                texts.bytes -= (texts.scripts.removeValue(forKey: hash)?.text.count ?? 0) + Self.bytesPerScript
+            }
+            texts.oldestFirst.removeAll(where: brought.contains)
+        }
     }
 
     public func removeAll() {
