@@ -1,6 +1,7 @@
 /// Commands over several keys, of which some are strong.
 import A2RESP
 import A2RESPClient
+import A2Simulator
 import A2TestSupport
 import Testing
 
@@ -23,6 +24,18 @@ import Testing
             cluster.expect(replies[2].errorText?.contains("CROSSKEYSPACE") == true, "a transaction was divided")
             cluster.expect("UNLINK \(keys)", at: 2, gives: "7")
             cluster.expect("EXISTS \(keys)", at: 2, gives: "0")
+        }
+    }
+
+    @Test("A transaction whose script does not name its strong key is rolled back, and says so") func unnamedKey() {
+        simulate(Layout(regions: [1], hasKeyspace: true)) { cluster in
+            func transaction(_ line: String) -> ReplyValue {
+                cluster.client(1).run(["MULTI", line, "EXEC"].map(\.words))[2]
+            }
+            let script = "EVAL return(redis.call('incr','s:1'))"
+            let refusal = transaction(script + " 0").leaves.joined()
+            cluster.expect(refusal.contains("pass its keys in KEYS"), "the transaction gives \(refusal)")
+            cluster.expect(transaction(script + " 1 s:1").leaves == ["1"], "the advice does not help")
         }
     }
 

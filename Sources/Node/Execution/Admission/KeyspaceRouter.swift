@@ -120,6 +120,13 @@ public struct KeyspaceRouter: ~Copyable {
         }
     }
 
+    /// The place of a transaction is chosen before its scripts run, so it follows only the keys that they name.
+    private static var unnamedStrongKey: CommandError {
+        .fixed(
+            "CROSSKEYSPACE A script without KEYS cannot use strong keys in a transaction, or after it has run for long. It was rolled back: pass its keys in KEYS"
+        )
+    }
+
     /// The reason why a script must not call this command, whose arity is valid. `hasKeys`: it has named or used a key.
     @inline(__always)
     mutating func interruption(
@@ -139,7 +146,8 @@ public struct KeyspaceRouter: ~Copyable {
         case .refused(let error): return .failed(error)
         case .keyspace(let keyspace):
             if scope != nil { return nil }
-            guard !hasKeys, case .allowed = session.pointee.strong.redirect else { return .failed(.crossKeyspace) }
+            if hasKeys { return .failed(.crossKeyspace) }
+            guard case .allowed = session.pointee.strong.redirect else { return .failed(Self.unnamedStrongKey) }
             session.pointee.strong.redirect = .to(keyspace)
             return .redirected
         default: return scope != nil && router.touchesCRDTKeys ? .failed(.crossKeyspace) : nil
