@@ -143,10 +143,13 @@ def documents():
 
 
 def absent_member():
-    """Edited documents and counted hashes still spill. Hashes with sums of fractions cannot, and must not cost the keys that
-    are in the tier."""
+    """Edited documents and counted hashes still spill. Strings that have replaced a deleted HyperLogLog cannot, and
+    must not cost the keys that are in the tier."""
     first, second = Cluster(2, TIER, peers="earlier").nodes
     fill(first)
+    for index in range(3000):
+        assert first.call(f"PFADD count:{index} a") == 1
+    assert first.call("WAIT 1 0") == 1
     second.kill()
     for index in range(2500):
         assert first.call(f"JSON.SET doc:{index} $", b'["%s",0]' % value(index, 2000).hex().encode()) == b"OK"
@@ -161,6 +164,11 @@ def absent_member():
     check(first)
     for index in range(1, KEY_COUNT, 2):
         assert first.call(f"HINCRBYFLOAT key:{index} x 0.5") == b"0.5"
+    assert int(info(first)["evicted_keys"]) == 0
+    check(first)
+    for index in range(3000):
+        first.call(f"DEL count:{index}")
+        assert first.call(f"SET count:{index}", value(index)) == b"OK"
     until(lambda: "tier-unsettled" in str(first.call("A2.HEALTH")))
     assert int(info(first)["evicted_keys"]) > 0
     check(first, range(0, KEY_COUNT, 2))

@@ -1,5 +1,6 @@
 /// A cluster keeps repairing and serving while a member stays dead.
 import A2Base
+import A2Migration
 import A2RESP
 import A2RESPClient
 import A2Simulator
@@ -31,6 +32,69 @@ import Testing
             cluster[3].process?.kill()
             cluster.pass(milliseconds: 500)
             increment(3, "QUORUM", cluster)
+        }
+    }
+
+    @Test(
+        "Unsettled values go to the tier, keep their digest, and merge with the writes of the returning member",
+        arguments: [
+            ("HINCRBYFLOAT k n 0.5", "HINCRBY k n 2", "HGET k n", "12.5"),
+            ("HINCRBY k n 1;HDEL k n", "HINCRBY k n 2", "HGET k n", "2"),
+            ("HINCRBY k n 1;HSET k n 5", "HINCRBY k n 2", "HGET k n", "7"),
+            ("HINCRBY k n 1;HEXPIRE k 100 FIELDS 1 n;HPERSIST k FIELDS 1 n", "HINCRBY k n 2", "HGET k n", "13"),
+            ("SET s a;APPEND s b", "PING", "GET s", "ab"),
+            ("PFADD s a;PFADD s b", "PING", "PFCOUNT s", "2"),
+        ])
+    func unsettledValues(writes: String, concurrentWrite: String, question: String, answer: String) {
+        simulate(Layout(spills: true)) { cluster in
+            cluster.ask(cluster[3], "HSET k other text n 9")
+            cluster.ask(cluster[3], "HINCRBY k n 1")
+            cluster.awaitEqualData()
+            cluster.setLinks(of: 3, "BLOCK")
+            for line in writes.split(separator: ";") { cluster.ask(cluster[1], String(line)) }
+            cluster.ask(cluster[3], concurrentWrite)
+            cluster.awaitEqualData([1, 2])
+            let keyCount = cluster.ask(cluster[1], "DBSIZE").integer
+            for id in 1...2 {
+                cluster.wait(milliseconds: 3000) {
+                    cluster.figure("a2_tier_keys", at: id) == keyCount ? nil : "node \(id) keeps the value in memory"
+                }
+            }
+            cluster.setLinks(of: 3, "UP")
+            // Node 3 has no tier.
+            cluster.awaitEqualData()
+            let reads = cluster.figure("a2_tier_reads", at: 1)
+            cluster.pass(milliseconds: 5000)
+            cluster.expect(cluster.figure("a2_tier_reads", at: 1) == reads, "settling reads from the tier")
+            cluster.awaitEqualData()
+            for id in 1...3 { cluster.expect(question, at: id, gives: answer) }
+        }
+    }
+
+    @Test("The values of an undo go to the tier, and still yield to the writes of the returning member")
+    func undoneValues() {
+        simulate(Layout(spills: true)) { cluster in
+            for line in ["SET text old", "SET lone old", "HSET hash a old b old"] { cluster.ask(cluster[1], line) }
+            let keys = ["text", "lone", "hash"]
+            let payloads = keys.map { cluster.ask(cluster[1], "DUMP " + $0).bytes ?? [] }
+            cluster.ask(cluster[1], "DEL text lone hash")
+            cluster.awaitEqualData()
+            cluster.setLinks(of: 3, "BLOCK")
+            for line in ["SET text new", "HSET hash a new"] { cluster.ask(cluster[3], line) }
+            let client = cluster.client(1)
+            for (key, payload) in zip(keys, payloads) {
+                let request = ["A2.RESTORE", key, "0"].map { Array($0.utf8) } + [payload]
+                cluster.expect((try? client.connect().reply(to: request))?.text == "OK", "\(key) is not restored")
+            }
+            cluster.wait(milliseconds: 3000) {
+                (1...2).allSatisfy { cluster.figure("a2_tier_keys", at: $0) == 3 } ? nil : "values stay in memory"
+            }
+            cluster.setLinks(of: 3, "UP")
+            cluster.awaitEqualData()
+            for id in 1...3 {
+                cluster.expect("MGET text lone", at: id, gives: "new old")
+                cluster.expect("HMGET hash a b", at: id, gives: "new old")
+            }
         }
     }
 

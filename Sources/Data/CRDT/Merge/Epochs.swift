@@ -9,7 +9,7 @@ import A2Base
 
 extension Cell {
     /// Whether a DEL of the cell begins an epoch.
-    var holdsHyperLogLog: Bool {
+    public var holdsHyperLogLog: Bool {
         patches.contains { $0.operations.areRaises }
             || bases.contains { base in base.value.withView { HyperLogLog.form(of: $0) != nil } }
     }

@@ -32,6 +32,8 @@ extension Partition {
     private mutating func settleHistories(_ context: inout ExecutionContext) {
         guard !unsettled.isEmpty, isStandalone || settleCut > unsettled.cut else { return }
         for key in unsettled.take(at: settleCut) {
+            // A handle would read a value from the tier. Its next load queues the cell again.
+            guard key.withPlace({ looseEntry(at: $0)?.kind == .general }) else { continue }
             withHandle(key, &context) { handle in
                 guard let entry = handle.slot?.entry, entry.kind == .general else { return }
                 Activity.beginKey(handle.place.key, database: key.database)

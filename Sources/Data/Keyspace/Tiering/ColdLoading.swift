@@ -79,21 +79,21 @@ extension Partition {
                 free(entry)
                 continue
             }
-            if entry.kind == .marked {
-                let place = WaitingCounters.Place(
-                    hash: borrowed.hash, tick: entry.stamp.tick, database: UInt8(borrowed.database), type: .string,
-                    keyHash: 0)
-                awaitSettling(of: entry, at: place)
-            }
+            awaitSettling(of: entry, at: CellPlace(database: borrowed.database, key: stub.key), hash: borrowed.hash)
             free(stub)
         }
     }
 
-    /// Marks and counters do not settle while they are on disk, so that the cut of a returning member causes no reads.
-    fileprivate mutating func awaitSettling(of marked: Entry, at place: WaitingCounters.Place) {
-        if marked.waits || isStandalone { return }
-        marked.waits = true
-        waitingCounters.append(place)
+    /// Histories do not settle while they are on disk, so that the cut of a returning member causes no reads. Settling
+    /// changes no visible value, so the fingerprint in the stub stays that of the other nodes.
+    fileprivate mutating func awaitSettling(of entry: Entry, at place: CellPlace, hash cellHash: UInt64) {
+        if entry.kind == .general { return unsettled.insert(DatabaseKey(place)) }
+        guard entry.isUnsettled, !entry.waits, !isStandalone else { return }
+        entry.waits = true
+        waitingCounters.append(
+            WaitingCounters.Place(
+                hash: cellHash, tick: entry.stamp.tick, database: UInt8(place.database), type: place.type,
+                keyHash: place.isInCollection ? hash(of: place.key) : 0))
     }
 
     /// Opens a cold collection. Its entry stays the stub. This waits for the disk unless the record has been fetched.
@@ -170,7 +170,7 @@ extension Partition {
 
 extension UnsafeMutablePointer<Collection> {
     fileprivate func add(image: Entry, _ partition: inout Partition) {
-        guard image.kind != .marked else {
+        guard !image.isImageOfMarks else {
             pointee.mayHaveMarks = true
             return insert(image.allocateCopy(in: &partition), pointee.storage.marksHash, &partition)
         }
@@ -184,12 +184,10 @@ extension UnsafeMutablePointer<Collection> {
         willChange(image.key, hash, &partition)
         let entry = image.allocateCopy(in: &partition)
         insert(entry, hash, &partition)
-        guard entry.kind == .counter else { return }
-        probe("a counter returns from the tier")
-        let place = WaitingCounters.Place(
-            hash: hash, tick: entry.stamp.tick, database: UInt8(pointee.database), type: pointee.type,
-            keyHash: partition.hash(of: pointee.owner.key))
-        partition.awaitSettling(of: entry, at: place)
+        if image.isGone { pointee.storage.setGone(entry, true) }
+        guard entry.isUnsettled else { return }
+        probe("an unsettled element returns from the tier")
+        partition.awaitSettling(of: entry, at: place(ofElement: entry.key), hash: hash)
     }
 
     /// Call for a borrowed collection that stays in memory, before its entry changes.
@@ -202,10 +200,8 @@ extension UnsafeMutablePointer<Collection> {
             partition.collections.strayEdits.noteFrame(in: self, isOwn: false)
         }
         guard let marks = marksCell?.entry else { return }
-        let place = WaitingCounters.Place(
-            hash: pointee.storage.marksHash, tick: marks.stamp.tick, database: UInt8(pointee.database),
-            type: pointee.type, keyHash: partition.hash(of: pointee.owner.key))
-        partition.awaitSettling(of: marks, at: place)
+        let place = CellPlace(database: pointee.database, key: pointee.owner.key, type: pointee.type, part: .deadline)
+        partition.awaitSettling(of: marks, at: place, hash: pointee.storage.marksHash)
     }
 
     /// Ends the loan of a collection that nothing has touched.

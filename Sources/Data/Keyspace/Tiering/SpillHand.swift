@@ -23,7 +23,7 @@ struct SpillHand {
 /// The memory that spilling cannot free.
 public struct IneligibleMemory {
     public var bytes = 0
-    /// The part in collections that become eligible once every member has their latest writes.
+    /// The part in strings that become eligible once every member has their latest writes.
     public var unsettledBytes = 0
 }
 
@@ -145,7 +145,7 @@ private struct SpillRule {
         guard !entry.isGone, (entry.effectiveDeadline ?? .max) > max(nowMilliseconds, entry.stamp.unixMilliseconds),
             let (bytes, cellCount) = size(of: entry), bytesMin...SpillSampler.valueBytes.upperBound ~= bytes,
             bytes + entry.keyLength + cellCount * Self.imageOverheadBytes <= recordBytesMax,
-            entry.kind != .collection || entry.isClosed || isPlain(entry.collection)
+            entry.kind != .collection || entry.isClosed || expiresWhole(entry.collection)
         else { return nil }
         guard partition.pointee.collections.mayBeContested else { return bytes }
         let values = partition.pointee.values(database, entry.key, partition.pointee.hash(of: entry.key))
@@ -154,15 +154,9 @@ private struct SpillRule {
 
     /// Zero if the value would have to stay after settling too.
     func unsettledBytes(ofIneligible entry: Entry) -> Int {
-        if entry.kind == .general {
-            let bytes = entry.general.takeUnretainedValue().state.cell.bases.first?.value.count ?? 0
-            return !entry.isGone && SpillSampler.valueBytes ~= bytes ? bytes : 0
-        }
-        guard entry.kind == .collection, !entry.isClosed, !entry.isGone,
-            entry.collection.pointee.storage.volatileCount == 0, let bytes = size(of: entry)?.bytes,
-            SpillSampler.valueBytes ~= bytes, !isPlain(entry.collection)
-        else { return 0 }
-        return bytes
+        guard entry.kind == .general, !entry.isGone else { return 0 }
+        let bytes = entry.general.takeUnretainedValue().state.cell.bases.first?.value.count ?? 0
+        return SpillSampler.valueBytes ~= bytes ? bytes : 0
     }
 
     private func size(of entry: Entry) -> (bytes: Int, cellCount: Int)? {
@@ -173,25 +167,21 @@ private struct SpillRule {
             let rules = entry.valueType.rules
             if rules.hasStreamCells || rules.limitsWrites { return nil }
             if entry.isClosed { return (entry.storedValueLength, 1) }
-            return (entry.collection.footprintBytes(samplesMax: Table.samplesDefault), entry.collection.count + 1)
-        case .integer, .cold, .general, .counter: return nil
+            let cellCount = entry.collection.pointee.storage.count
+            return (entry.collection.footprintBytes(samplesMax: Table.samplesDefault), cellCount + 1)
+        case .general:
+            // SET and DEL replace a stub without reading it, so they could neither name its increments nor keep an epoch.
+            let general = entry.general.takeUnretainedValue()
+            let cell = general.state.cell
+            return cell.hasIncrements || !cell.resets.isEmpty || !cell.epoch.isZero ? nil : (general.stateBytes, 1)
+        case .integer, .cold, .counter: return nil
         }
     }
 
-    /// Whether all that the collection holds can be written as images.
-    private func isPlain(_ collection: UnsafeMutablePointer<Collection>) -> Bool {
-        guard collection.count > 0, !collection.pointee.isContested, collection.pointee.flaggedHorizon == 0,
-            collection.pointee.storage.goneCount == 0, collection.pointee.storage.volatileCount == 0
-        else { return false }
-        var isPlain = true
-        var position: UInt64? = 0
-        while let at = position, isPlain {
-            position = collection.pointee.storage.visitLoose(at) { slot in
-                let isMarks = collection.pointee.storage.isMarks(slot)
-                if isMarks ? slot.entry.kind != .marked : !slot.entry.hasImage { isPlain = false }
-            }
-        }
-        return isPlain
+    /// Whether the stub's deadline says when each cell of the collection is visible.
+    private func expiresWhole(_ collection: UnsafeMutablePointer<Collection>) -> Bool {
+        collection.count > 0 && !collection.pointee.isContested && collection.pointee.flaggedHorizon == 0
+            && collection.pointee.storage.volatileCount == 0
     }
 }
 
@@ -287,14 +277,14 @@ extension Entry {
         func summarize(_ place: CellPlace, _ cell: Entry) {
             stub.fingerprint &+= cell.fingerprint(place, at: .min, key: fingerprintKey) ?? 0
             stub.earliest = min(stub.earliest, cell.earliestStamp)
-            if place.part == .element { stub.cellCount += 1 }
+            if place.part == .element, !cell.isGone { stub.cellCount += 1 }
         }
         let isOpen = kind == .collection && !isClosed
         if !isOpen { appendImage(to: &record) }
         if kind == .collection {
             forEachCell(database: database) { place, cell in
                 summarize(place, cell)
-                if isOpen { cell.appendImage(to: &record) }
+                if isOpen { cell.appendImage(isMarks: place.part == .deadline, to: &record) }
             }
         } else {
             summarize(CellPlace(database: database, key: key), self)
@@ -302,14 +292,9 @@ extension Entry {
         return stub
     }
 
-    /// For an element. A counter need not wait for its increments to settle, or one dead member would stop all spilling.
-    /// It must not be in another queue, as it is for a reset or a deadline.
-    fileprivate var hasImage: Bool {
-        !isUnsettled || kind == .counter && !hasDeadline && !counterHasDeadlineMarks && !CompactCounter(self).hasResets
-    }
-
     private var stubFlags: UInt8 {
         if kind == .collection { return ClosedCollection.flagsWithoutCells(of: self) }
-        return (kind == .marked ? Stub.flagMarked : 0) | (isHyperLogLog ? Stub.flagHyperLogLog : 0)
+        let hasRegisters = kind == .general ? general.takeUnretainedValue().state.cell.holdsHyperLogLog : isHyperLogLog
+        return (isUnsettled ? Stub.flagUnsettled : 0) | (hasRegisters ? Stub.flagHyperLogLog : 0)
     }
 }

@@ -8,13 +8,14 @@
 /// whole.
 ///
 /// The record of a string or a closed collection is the image of its entry. That of an open collection has an image for
-/// each cell. Records never outlive the process, so this is no format.
+/// each cell. The image of a `GeneralState` has the bytes of `StateCodec`. Records never outlive the process, so this is
+/// no format.
 import A2Base
 import A2CIntrinsics
 import A2CRDT
 
 struct Stub {
-    /// The low bits are those of a closed collection, or `flagMarked` and `flagHyperLogLog`.
+    /// The low bits are those of a closed collection, or `flagUnsettled` and `flagHyperLogLog`.
     var flags: UInt8
     var cellCount = 0
     var id = ColdID(rawValue: 0)
@@ -26,7 +27,8 @@ struct Stub {
 
     static var bytes: Int { 32 }
     @inline(always) static var flagCold: UInt8 { 128 }
-    static var flagMarked: UInt8 { 1 }
+    /// The string had more than one write, or a mark, when it left memory.
+    static var flagUnsettled: UInt8 { 1 }
     static var flagHyperLogLog: UInt8 { 2 }
     private static var wordCountMask: UInt64 { 1 << 22 - 1 }
 
@@ -64,7 +66,7 @@ struct Stub {
             var offset = 0
             while offset < record.count, let start = record.baseAddress {
                 let image = Entry(address: UnsafeMutableRawPointer(mutating: start + offset))
-                body(image)
+                if image.kind == .general { image.withDecodedState(body) } else { body(image) }
                 offset += (image.allocatedBytes + 7) & ~7
             }
         }
@@ -80,22 +82,51 @@ extension Entry {
     var hasRecord: Bool { isClosed ? isCold : collection.pointee.loan != .none }
 
     /// The stub of a string with a single write. Its stamp and deadline say all that a merge needs to replace it.
-    var isColdAndPlain: Bool { kind == .cold && valueAddress.load(as: UInt8.self) & Stub.flagMarked == 0 }
+    var isColdAndPlain: Bool { kind == .cold && valueAddress.load(as: UInt8.self) & Stub.flagUnsettled == 0 }
 
-    /// The entry must be plain, marked, a counter or a closed collection.
-    func appendImage(to record: inout ByteBuffer) {
-        let value = kind == .shared ? block.view : inlineBytes
+    /// For the image of a cell. An image has no use for its access word, so that tells the marks from an element.
+    var isImageOfMarks: Bool { access == 1 }
+
+    /// The entry must not be a stub or an open collection.
+    func appendImage(isMarks: Bool = false, to record: inout ByteBuffer) {
+        guard kind == .general else {
+            return appendImage(of: kind == .shared ? block.view : inlineBytes, isMarks: isMarks, to: &record)
+        }
+        var encoded = ByteBuffer(capacity: 256)
+        general.takeUnretainedValue().state.encode(to: &encoded)
+        appendImage(of: encoded.view, isMarks: isMarks, to: &record)
+    }
+
+    private func appendImage(of value: ByteView, isMarks: Bool, to record: inout ByteBuffer) {
         let bytes = (Entry.bytesNeeded(key: keyLength, value: value.count, deadline: hasDeadline) + 7) & ~7
         record.reserve(bytes)
         let image = Entry(address: UnsafeMutableRawPointer(record.writable))
         image.address.storeBytes(of: 0, toByteOffset: bytes - 8, as: UInt64.self)
         image.initialize(
             kind: kind == .shared ? .bytes : kind, key: key, valueLength: value.count, deadline: effectiveDeadline,
-            stamp: stamp, access: 0)
+            stamp: stamp, access: isMarks ? 1 : 0)
         image.isRaw = isRaw
+        image.isGone = isGone
         image.isClosed = isClosed
         a2_memory_copy(image.valueAddress, value.start, value.count)
         record.commit(bytes)
+    }
+
+    /// For the image of a general state: lends an entry that has the state as an object, as all readers expect.
+    fileprivate func withDecodedState(_ body: (Entry) -> Void) {
+        var reader = ByteReader(inlineBytes)
+        guard let state = KeyState.decode(&reader) else { preconditionFailure("a record with an invalid state") }
+        let general = Unmanaged.passRetained(GeneralState(state))
+        let bytes = Entry.bytesNeeded(key: keyLength, value: 8, deadline: hasDeadline)
+        let entry = Entry(address: .allocate(byteCount: bytes, alignment: 8))
+        entry.initialize(
+            kind: .general, key: key, valueLength: 8, deadline: effectiveDeadline, stamp: stamp, access: access)
+        entry.isRaw = isRaw
+        entry.isGone = isGone
+        entry.setGeneral(general)
+        body(entry)
+        entry.address.deallocate()
+        general.release()
     }
 
     /// For the image of a string or a cell: a copy that is in no table yet.
@@ -108,6 +139,8 @@ extension Entry {
         if isLarge {
             entry.block = .copying(inlineBytes)
             partition.ownedBytes += entry.block.footprintBytes
+        } else if kind == .general {
+            partition.give(general.takeUnretainedValue().state, to: entry)
         } else {
             a2_memory_copy(entry.valueAddress, valueAddress, storedValueLength)
         }
@@ -121,7 +154,7 @@ extension Entry {
         Stub(self).forEachImage(in: store) { image in
             if image.isClosed { return image.forEachCell(database: database, body) }
             guard kind == .collection else { return body(CellPlace(database: database, key: key), image) }
-            place.part = image.kind == .marked ? .deadline : .element
+            place.part = image.isImageOfMarks ? .deadline : .element
             place.element = image.key
             body(place, image)
         }
