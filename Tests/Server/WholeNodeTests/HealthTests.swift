@@ -205,6 +205,24 @@ extension [Finding] {
         }
     }
 
+    @Test("A rate limit whose tokens are on a dead member is reported, and admits again after the cure")
+    func strandedTokens() {
+        simulate(Layout()) { cluster in
+            cluster.ask(cluster[3], "QUOTASET rate 30 1")
+            cluster.pass(milliseconds: 1000)
+            cluster.wait { cluster.ask(cluster[3], "QUOTATAKE 1 rate AMOUNT 30").leaves.first == "0" ? nil : "too few" }
+            cluster.stop(cluster[3])
+            func isAdmitted() -> Bool { cluster.ask(cluster[1], "QUOTATAKE 1 rate").leaves.first == "0" }
+            func isReported() -> Bool {
+                cluster.findings(at: [1]).contains { $0.code == "quotas-denied" && $0.evidence.hasSuffix("on node 3") }
+            }
+            cluster.wait(milliseconds: 20_000) { !isAdmitted() && isReported() ? nil : "there is no finding" }
+            cluster.ask(cluster[1], "A2.EXPEL 3 DEAD")
+            cluster[3].isMember = false
+            cluster.wait(milliseconds: 15_000) { isAdmitted() && !isReported() ? nil : "the cure does not help" }
+        }
+    }
+
     @Test("The network is not blamed for a full disk") func fullDisk() {
         simulate(Layout(regions: [2], fsync: "everysec", options: ["snapshot-compression=no"])) { cluster in
             cluster.expectedErrors += ["No space left", "the disk is full"]

@@ -46,6 +46,8 @@ public final class QuotaAccount {
         var untilMilliseconds = Int64.min
         var hasRule = false
         var isAlone = true
+        /// A member without a link holds a part of this strict rate.
+        var hasAbsentHolder = false
         var hindrance: QuotaHindrance?
         var parts: Int64 = 0
         /// How far other nodes have transferred or spent beyond their shares. This node leaves as much unused.

@@ -112,6 +112,9 @@ public struct QuotaRoster: Equatable, Sendable {
 
     public var isAlone: Bool { members.count { $0.retirement == nil } == 1 }
 
+    /// The other members that keep their shares although this node has no link to them.
+    public var absentMembers: [Member] { members.filter { $0.owner != own && $0.retirement == nil && !$0.isReachable } }
+
     public func reaches(_ node: UInt8) -> Bool { members.contains { $0.owner.node == node && $0.isReachable } }
 }
 
@@ -126,6 +129,7 @@ public final class QuotaCoordinator: Sendable {
     private let calls = Guarded<[DatabaseKey]>([])
     private let isCalled = Atomic<Bool>(false)
     private let lastUnbookedUse = Atomic<Int64>(.min)
+    private let lastNeedlessDenial = Atomic<Int64>(.min)
     /// There are accounts or ledgers to maintain.
     public let isUsed = Atomic<Bool>(false)
     /// Incremented on any event that may unblock a waiting client.
@@ -183,6 +187,15 @@ public final class QuotaCoordinator: Sendable {
     public func hasUnbookedUse(steady: Int64) -> Bool {
         lastUnbookedUse.load(ordering: .relaxed) > steady - QuotaRule.unbookedMillisecondsMax - 100
     }
+
+    /// A rate has denied a request while an absent member holds some of its tokens.
+    func noteNeedlessDenial(steady: Int64) {
+        if lastNeedlessDenial.load(ordering: .relaxed) < steady {
+            lastNeedlessDenial.max(steady + 1000, ordering: .relaxed)
+        }
+    }
+
+    public func deniesNeedlessly(steady: Int64) -> Bool { lastNeedlessDenial.load(ordering: .relaxed) > steady - 5000 }
 
     /// Asks the peer thread to handle a key. Called by a loop.
     func call(for key: DatabaseKey) {

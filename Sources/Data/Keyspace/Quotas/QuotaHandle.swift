@@ -193,6 +193,11 @@ public struct QuotaHandle {
                 continue
             }
             share.left -= spent(by: holding.owner.node, ledger)
+            if holding.parts > 0, rule.kind != .budget, !rule.isApproximate,
+                roster.absentMembers.contains(where: { $0.owner.node == holding.owner.node })
+            {
+                share.hasAbsentHolder = true
+            }
             let booked =
                 rule.kind == .budget ? 0 : ledger.booking(of: holding.owner.node)?.spent(at: slowestMilliseconds) ?? 0
             // A join shrinks every share, so a node may have spent or transferred more than it now owns. The limit

@@ -124,6 +124,11 @@ extension QuotaHandle {
         return account.demand.isAsking
     }
 
+    /// Records that the request was denied, for the finding quotas-denied.
+    public func noteDenial() {
+        if account.share.hasAbsentHolder { coordinator.noteNeedlessDenial(steady: now.steady) }
+    }
+
     @inline(never)
     private func lookForGivers() {
         account.demand.nextLookMilliseconds = now.steady + 50

@@ -68,7 +68,8 @@ let resourceRules: [FindingRule] = [
         code: "quotas-denied", severity: .critical, timing: .after(seconds: 10),
         meaning:
             "The node denies all requests to strict rate limits. Either it is new and some node has not released a share "
-            + "for it, or it reaches no majority. An expelled node keeps its share for quota-isolation.",
+            + "for it, or it reaches no majority. As a warning: it denies some, while a member that it cannot reach holds "
+            + "tokens. An expelled node keeps its share for quota-isolation.",
         nextStep: "restore the links, or run A2.EXPEL id DEAD for each of these nodes that has stopped for good",
         check: deniedQuotas),
     FindingRule(
@@ -316,8 +317,10 @@ private func deniedQuotas(_ facts: HealthFacts) -> [Observation] {
     let quotas = facts.node.quotas
     guard quotas.isUsed.load(ordering: .relaxed), !facts.node.isLoading, facts.node.writeGate == nil else { return [] }
     let roster = quotas.roster
-    if quotas.mayDivide(among: roster, steady: facts.steadyMilliseconds, wall: facts.unixMilliseconds) { return [] }
-    let absent = roster.members.filter { $0.owner != roster.own && $0.retirement == nil && !$0.isReachable }
-    let names = absent.map { "node \($0.owner.node)" }.joined(separator: ", ")
-    return .when(!absent.isEmpty, "it denies rate limits while it waits for \(names)")
+    let names = roster.absentMembers.map { "node \($0.owner.node)" }.joined(separator: ", ")
+    guard quotas.mayDivide(among: roster, steady: facts.steadyMilliseconds, wall: facts.unixMilliseconds) else {
+        return .when(!names.isEmpty, "it denies rate limits while it waits for \(names)")
+    }
+    guard !names.isEmpty, quotas.deniesNeedlessly(steady: facts.steadyMilliseconds) else { return [] }
+    return [Observation(evidence: "it denies requests to rate limits whose tokens are on \(names)", severity: .warning)]
 }

@@ -87,6 +87,7 @@ extension Invocation {
             return .waits
         }
         first.counts.denied += 1
+        for quota in short { quota.noteDenial() }
         if mayCome { first.counts.deniedUnsure += 1 }
         return .denied
     }

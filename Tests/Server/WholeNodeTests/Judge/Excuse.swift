@@ -43,7 +43,8 @@ enum Excuse: String, CaseIterable, Sendable {
         case .unsyncedWrites:
             "With the default, everysec, the node can lose its last two seconds of writes, except those that had reached a peer."
         case .unsentWrites: "Writes that had reached a peer are kept, and the replacement fetches them."
-        case .deniedQuota: "A failure makes a quota deny requests that it could have granted."
+        case .deniedQuota:
+            "A member that is down keeps its tokens until it returns, or until it has been expelled and is known to have stopped."
         case .inexactTime:
             "The time is as exact as the clocks agree; the restore reports a difference of more than 50 ms. "
                 + "Strong keys follow a clock that was set within 20 seconds, and the restore does not report that."
