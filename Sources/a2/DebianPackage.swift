@@ -33,7 +33,7 @@ enum DebianPackage {
             """
     }
 
-    /// Dated by the build's own convention, so that the package is reproducible.
+    /// The changelog is dated by SOURCE_DATE_EPOCH if that is set, so that the package is reproducible.
     private static var changelog: String {
         let seconds =
             Environment.all["SOURCE_DATE_EPOCH"].flatMap { Int($0) } ?? Int(SystemClock.wallMilliseconds / 1000)

@@ -88,7 +88,7 @@ extension EndToEnd {
             let start = ContinuousClock.now
             var received = 0
             let hasEnded = poll(forSeconds: 40) {
-                // At most what 1.8 seconds allow.
+                // Reads at a pace at which the whole value takes 1.8 seconds.
                 let elapsed = ContinuousClock.now - start
                 while received < Int(Double(size) * (elapsed / .seconds(1.8))) + 1, received < size + 13 {
                     let count = client.dropAvailable()

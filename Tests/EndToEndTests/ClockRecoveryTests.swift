@@ -21,7 +21,8 @@ import Testing
         return try #require(try client.increment(key))
     }
 
-    /// All members have all that was written up to then, and the disk has heard of it: it does with the next heartbeat.
+    /// Waits until every member has all writes up to `milliseconds`, and the node has saved that cut, which it does
+    /// with the next heartbeat.
     private func waitUntilStable(_ server: ServerProcess, _ milliseconds: Int64) throws {
         let client = try server.connect()
         func stable() throws -> Int64 {

@@ -1,4 +1,4 @@
-/// Copies of a data directory: two processes that take themselves for the same node.
+/// Copies of a data directory: two processes that claim to be the same node.
 import A2TestSupport
 import Foundation
 import Glibc

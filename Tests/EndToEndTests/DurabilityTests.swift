@@ -44,7 +44,8 @@ import Testing
                 #expect(try client.call("EXISTS", "key:7", "key:8", "fleeting") == .integer(0))
                 #expect(try client.call("GET", "renamed").string == "value 8")
             }
-            // The policies but the first promise nothing of the last second under SIGKILL: give it to them.
+            // Under SIGKILL, only the first fsync policy guarantees the writes of the last second, so wait for the
+            // sync.
             if signal == SIGKILL { _ = try client.call("WAITAOF", "1", "0", "5000") }
             before = try digest(server)
             server.end(signal)
@@ -68,7 +69,7 @@ import Testing
         let again = try ServerProcess.durable(in: directory, ["--snapshot-keep-hours", "0"])
         #expect(try digest(again) == before)
         #expect(try again.info("rdb_last_load_keys_loaded") != "0")
-        // Snapshots until the first are gone, and with them the log before them.
+        // Takes snapshots until the first ones have been deleted, and with them the log before them.
         for _ in 0..<3 {
             _ = try again.connect().call("SET", "more", String(repeating: "y", count: 1_500_000))
             #expect(try again.connect().call("SAVE") == .ok)

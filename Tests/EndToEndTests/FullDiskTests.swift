@@ -20,7 +20,7 @@ import Testing
         #expect(try client.call("SET", "before", "1") == .ok)
         _ = try directory.write("", to: "full")
 
-        // As much as the segments take that are there already, and not a write more.
+        // Writes succeed until the existing log segments are full, and no longer.
         let value = String(repeating: "x", count: 100_000)
         var taken = 0
         var refusal = ""
@@ -218,7 +218,8 @@ import Testing
         server.end(SIGKILL)
         let restarted = try ServerProcess.durable(in: directory, arguments)
         let again = try restarted.connect()
-        // The full disk could not note that the node had heard all of its peer: it asks once more.
+        // With its disk full, the node could not record that it had received all of its peer's writes, so it asks
+        // again.
         #expect(try poll(forSeconds: 40) { try again.call("DBSIZE") == .integer(135) })
         #expect(try again.call("STRLEN", "large:11") == .integer(Int64(value.utf8.count)))
         restarted.end(SIGTERM)

@@ -58,7 +58,7 @@ extension EndToEnd {
                     } else {
                         sent[index] = stream.count
                     }
-                    // A broken reply is never allowed, but this stream may be unable to prove one.
+                    // The replies are read but not checked, because a damaged request stream does not determine them.
                     if random.below(2) == 0 { _ = try? clients[index].unexpectedBytes() }
                 }
             }
@@ -96,7 +96,7 @@ struct StreamFuzzer {
         return stream
     }
 
-    /// One changed digit of these may ask for 512 MB, rightly.
+    /// Whether one changed digit could make this command legitimately allocate 512 MB or take long.
     private func canAllocate(_ command: Command) -> Bool {
         let name = String(decoding: command.first ?? [], as: UTF8.self).uppercased()
         return ["SETRANGE", "SETBIT", "BITFIELD", "LCS", "WAIT", "DEBUG"].contains(name)

@@ -119,7 +119,7 @@ extension EndToEnd {
             #expect(unprotected.lines("protected mode is off").count == 1, "\(unprotected.log)")
             let guarded = try ServerProcess.serving(["--bind", "0.0.0.0", "--requirepass", "x"])
             let local = try ServerProcess.serving()
-            // Warnings come before the line that it serves.
+            // Warnings precede the log line that says that the server is serving, so any warning would be there by now.
             for quiet in [guarded, local] { #expect(quiet.lines("protected mode").isEmpty, "\(quiet.log)") }
         }
 

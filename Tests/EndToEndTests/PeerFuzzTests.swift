@@ -119,7 +119,8 @@ extension EndToEnd {
             }
         }
 
-        /// One message, of any kind where none is given, often damaged: of a member not where that makes times and names.
+        /// Sends one message, of a random kind if `kind` is nil, and damages a third of them. A member's heartbeats,
+        /// versions and member tables are never damaged, because that would invent times and replica ids.
         private func say(_ kind: MessageKind?, _ speaker: PeerSpeaker, _ maker: inout MessageMaker) throws {
             let kinds = MessageKind.allCases.filter { $0 != .refuse }
             let kind = kind ?? kinds[maker.random.below(kinds.count)]

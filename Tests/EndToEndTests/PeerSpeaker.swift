@@ -1,5 +1,5 @@
-/// A node made of messages alone: it dials a node's peer port or lets itself be dialled, proves the secret of the cluster
-/// where it has one, and then says what a test wants.
+/// A fake node that only exchanges messages. It dials a node's peer port or accepts a dial, proves the cluster's secret
+/// if it has one, and then sends the messages that a test chooses.
 import A2Base
 import A2PeerWire
 import A2TestSupport
@@ -40,7 +40,8 @@ final class PeerSpeaker {
     @discardableResult
     func say(raw bytes: [UInt8]) -> Bool { connection.sendWithoutReading(raw: bytes) == bytes.count }
 
-    /// In its envelope already, sealed where the link is.
+    /// Sends a message that is already in its envelope, and seals it if the link is sealed. Returns false once the
+    /// other end accepts nothing more.
     @discardableResult
     func say(enveloped bytes: [UInt8]) -> Bool {
         guard seal != nil else { return say(raw: bytes) }
@@ -58,7 +59,7 @@ final class PeerSpeaker {
         return say(enveloped: bytes.array)
     }
 
-    /// Takes in what is here already; false once the other end has closed.
+    /// Reads the bytes that have arrived, without waiting. Returns false once the other end has closed.
     private func take() throws -> Bool {
         var poller = pollfd(fd: connection.descriptor, events: Int16(POLLIN), revents: 0)
         guard Glibc.poll(&poller, 1, 0) > 0 else { return true }
@@ -75,7 +76,7 @@ final class PeerSpeaker {
         arrived.removeAll()
     }
 
-    /// The first message that `look` finds something in, of those that come within the time.
+    /// Returns the first non-nil result of `look` for the messages that arrive within `seconds`; nil if there is none.
     func hear<Found>(seconds: Double = 5, _ look: (LinkMessage) -> Found?) throws -> Found? {
         let deadline = Deadline(seconds: seconds)
         while true {
@@ -90,10 +91,10 @@ final class PeerSpeaker {
         }
     }
 
-    /// Takes in what is here and forgets it.
+    /// Reads and discards the messages that have arrived.
     func listen() throws { _ = try hear(seconds: 0) { _ -> Bool? in nil } }
 
-    /// Whether the other end knows the secret, and has heard that this one does.
+    /// Runs the opening handshake. Returns whether both ends have proved that they know the secret.
     private func open() throws -> Bool {
         if let greeting = opening?.start() { say(greeting) }
         let deadline = Deadline(seconds: 5)

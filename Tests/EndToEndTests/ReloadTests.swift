@@ -23,12 +23,12 @@ extension EndToEnd {
             for change in ["maxclients=3", "hz=20", "log-level=debug"] { #expect(told.contains(change), "\(told)") }
             #expect(!told.contains("databases"))
             #expect(server.lines("restart it to apply").first?.hasSuffix("options=databases") == true, "\(server.log)")
-            // Loops hear of it after the settings have changed.
+            // The event loops learn of the new limit a moment after the settings have changed.
             var others: [RESPClient] = []
             let isFull = try poll(forSeconds: 40) {
                 let other = try server.connect()
                 others.append(other)
-                // Turned away before it has asked, it may also find the connection reset.
+                // A client that is refused before it has sent PING may get a reset connection instead of an error.
                 return (try? other.call("PING")) != .simple(bytes("PONG"))
             }
             #expect(isFull)
@@ -90,7 +90,7 @@ extension EndToEnd {
             let expected =
                 text.replacingOccurrences(of: "= 50 #", with: "= 60 #") + "\n[network]\ntimeout = 90\n"
             #expect(server.configuration == expected)
-            // In a transaction its answer keeps its place.
+            // In a transaction, the reply to CONFIG REWRITE keeps its place among the other replies.
             for command in [["MULTI"], ["SET", "k", "v"], ["CONFIG", "REWRITE"], ["GET", "k"]] {
                 _ = try client.call(bytes: command.map(bytes))
             }

@@ -11,7 +11,8 @@ struct ServerPair {
         subject = try .start(TestEnvironment.subject, options)
     }
 
-    /// What a server answers to raw bytes: everything until it closes, or until the marker sent after them.
+    /// The server's reply to raw bytes: everything until it closes the connection, or until it answers a marker sent
+    /// after them.
     static func answer(_ server: ServerProcess, to bytes: [UInt8], closes: Bool) throws -> String {
         let client = try RESPClient(port: server.port, timeoutSeconds: 40)
         do {

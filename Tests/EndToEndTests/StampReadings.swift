@@ -1,4 +1,4 @@
-/// When a write was stamped, and up to when the disk knows that stamps are given.
+/// Reads the time of a write's stamp, and the clock lease in a node's data directory.
 import A2TestSupport
 import Foundation
 import Testing
@@ -18,7 +18,7 @@ extension TemporaryDirectory {
 }
 
 extension RESPClient {
-    /// One increment and when it was written; nil where it has to wait.
+    /// Increments the key, and returns the time of the write in Unix milliseconds; nil if no reply arrives in time.
     func increment(_ key: String) throws -> Int64? {
         enqueue(["INCR", key].map { Array($0.utf8) })
         enqueue(["A2.META", key].map { Array($0.utf8) })

@@ -13,7 +13,7 @@ extension EndToEnd {
             try mesh.waitUntilAllWritable()
             let owner = try mesh.connect(0)
             let other = try mesh.connect(1)
-            // Both wishes are the same, so whichever wins answers both.
+            // Both nodes propose the same keyspace, so both commands succeed whichever proposal wins.
             try other.send(raw: bytes("A2.KEYSPACE CREATE s PREFIX s:\r\n"))
             try #require(try owner.run("A2.KEYSPACE CREATE s PREFIX s:").string?.hasPrefix("OK") == true)
             #expect(try other.receive().string?.hasPrefix("OK") == true)

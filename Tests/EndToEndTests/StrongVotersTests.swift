@@ -66,7 +66,8 @@ private final class CountingCluster {
 
     func owner(at node: Int) throws -> Int? { try field("owner", at: node)?.integerValue.map(Int.init) }
 
-    /// The ids of the voters that are up, by node. Empty while one is down, or a node has two.
+    /// The ids of the voters as `node` sees them, by node id. Empty while a voter is down, or while a node has two
+    /// voter ids.
     func voters(at node: Int) throws -> [Int: String] {
         var found: [Int: String] = [:]
         for voter in try field("voters", at: node)?.elements ?? [] {

@@ -5,7 +5,7 @@ import Foundation
 import Testing
 
 @Suite(.blocking) struct SuspendedRequestTests {
-    /// One client's pipeline of SETs with sizes on both sides of the one from which an argument is received apart.
+    /// One client's pipeline of SETs, with values below and above the size from which an argument gets its own buffer.
     private struct Stream {
         private(set) var values: [(key: String, value: [UInt8])] = []
         private(set) var requests: [UInt8] = []

@@ -87,7 +87,7 @@ extension EndToEnd {
                 "would be written")
             #expect(try clients[0].call("A2.DIGEST") == digest)
 
-            // The undo cannot see these, and has the later stamps.
+            // The undo cannot see the next writes, because their node is cut off, and its own writes get later stamps.
             for other in 0..<2 { try mesh.link(2, other, "BLOCK") }
             try clients[2].run(all: (100..<200).map { "SET key:\($0) new" })
             let directory = try TemporaryDirectory()

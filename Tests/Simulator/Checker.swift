@@ -23,7 +23,8 @@ extension Simulation {
     }
 
     private mutating func compare(_ left: Int, with right: Int, partition: Int, moment: String) {
-        // A node that runs ahead may have forgotten what has expired for it: look from there on.
+        // A node whose clock is ahead may have dropped content that has expired for it, so compare from the latest of
+        // the clocks on.
         let start = max(nodes[left].moment([partition]), nodes[right].moment([partition]), now) + 10
         for later: Int64 in [0, 12, 45, 100_000] {
             for key in Workload.keys + Workload.pair where key.withView({ Slots.partition(of: $0) }) == partition {
@@ -50,7 +51,7 @@ extension Simulation {
         compareEquals(moment)
     }
 
-    /// Keys that are only ever written together are the same wherever one looks.
+    /// Checks that the keys of `Workload.pair`, which are only ever written together, are equal on this node.
     mutating func checkPair(_ node: Int) {
         let time = nodes[node].moment(Workload.partitions)
         let values = Workload.pair.map { nodes[node].view($0, at: time) }

@@ -31,7 +31,8 @@ extension Simulation {
         trace?("\(node) at \(time): \(text(command)) → \(text(reply))")
         if let watch = watches[node], command.contains(watch.key) {
             watches[node]?.wasNamed = true
-            // A bit set to what it was goes out to the others, whose bit may be another; to Redis it is no write.
+            // Setting a bit to its current value is still replicated, because a peer's bit may differ. Redis does not
+            // count it as a write.
             let isSame = model.keys[watch.key] == before.keys[watch.key]
             if [Array("SETBIT".utf8), Array("BITFIELD".utf8)].contains(command[0]), isSame {
                 let seen = frames(node, watch.key).map(\.count)
@@ -83,7 +84,7 @@ extension Simulation {
         for command in commands { _ = nodes[node].run(command) }
         let isTouched = watched.map { wasTouched($0, node) } ?? false
         let nothingCame = watched.map { isQuiet($0, node) && !$0.wasNamed } ?? false
-        // Of a key that is as absent as it was a client has missed nothing.
+        // If the key was absent at the WATCH and still is, the client has missed no change.
         let wasThere = watched.map { $0.seen.value != nil || nodes[node].view($0.key, at: time).value != nil } ?? false
         let sentBefore = nodes[node].sent.count
         let reply = nodes[node].run([Array("EXEC".utf8)])
@@ -136,14 +137,14 @@ extension Simulation {
         }
     }
 
-    /// A frame applied since names the key.
+    /// Whether a frame that was applied since the WATCH names the key.
     private func wasTouched(_ watch: Watch, _ node: Int) -> Bool {
         let isAsSeen = nodes[node].view(watch.key, at: nodes[node].now) == watch.seen
         // A remove of a hidden type changes nothing for the client.
         let shownType: ValueType = if case .collection(let type, _) = watch.seen.value { type } else { .string }
         return zip(frames(node, watch.key), watch.since).contains { frames, before in
             frames.dropFirst(before).contains { frame in
-                // The node's own SADD or ZADD of what is there has a record, and changes nothing.
+                // The node's own SADD or ZADD of an existing member writes a record, but changes nothing.
                 let mayRenew = isAsSeen && frame.header.origin == nodes[node].replica
                 return frame.keys.contains { key in
                     key.key == watch.key && key.database == 0 && (!isAsSeen || key.type == shownType)

@@ -29,7 +29,7 @@ struct Chains {
     }
 }
 
-/// One node's cut was covered by another's versions: from then on it has to be.
+/// Records that the versions of `other` have once covered the cut of `node`. From then on they must always cover it.
 struct CutPair: Hashable {
     let node: Int
     let life: Int
@@ -82,9 +82,10 @@ extension Cluster {
         }
     }
 
-    /// Keys that are only ever written together are the same wherever one looks.
+    /// Checks that the keys of `Workload.pair`, which are only ever written together, are equal on this node.
     func checkPair(_ index: Int, _ node: ClusterNode) {
-        // The slices of a state are of different moments: the two agree again when the frames after it have come.
+        // The slices of a state are exported at different moments, so the two keys may differ until the later frames
+        // have arrived.
         let partition = Workload.pair[0].withView { Slots.partition(of: $0) }
         guard node.phase(partition).isHeld else { return }
         let versions = node.versions(partition)
@@ -95,7 +96,8 @@ extension Cluster {
         if values[0] != values[1] { fail("\(slots[index].number) shows half a MULTI: \(values.map { text($0) })") }
     }
 
-    /// A node that has a remove shows nothing of what its client had seen, however that had come to the client's node.
+    /// Checks that a node which has applied a remove never shows the value that the removing client saw, whether that
+    /// value had reached the client's node by frame or by state.
     func checkReplaced(_ index: Int, _ node: ClusterNode, _ when: String) {
         for key in Self.replacedKeys where plan.replaces {
             let partition = key.withView { Slots.partition(of: $0) }
@@ -122,8 +124,9 @@ extension Cluster {
         }
     }
 
-    /// A peer that has acknowledged all of a backlog has all that was written to it, or has lost its memory since. What
-    /// a node wrote in a former life was never in this backlog: it has that back from some, and others may lack it yet.
+    /// Checks that a peer which has acknowledged a whole backlog has every write in it, unless it has lost its memory
+    /// since. Writes from the node's earlier lives are exempt: they were never in this backlog, and some peers may
+    /// still lack them.
     private func checkAcknowledgements(_ index: Int, _ node: ClusterNode) {
         let count = node.core.node.cluster.acknowledgements.count(.applied, upTo: node.core.node.backlog.end)
         if count == 0 { return }
@@ -140,7 +143,7 @@ extension Cluster {
                 + "\(without.map { slots[$0].number })")
     }
 
-    /// The last of what this process has written to its backlog, by watched partition.
+    /// The stamp of the last frame that this process has written to its backlog, for each watched partition.
     func writtenStamps(_ node: ClusterNode) -> [(partition: Int, stamp: Stamp)] {
         Self.watchedPartitions.compactMap { partition in
             let last = node.core.sent.last { $0.header.partition == partition }
@@ -148,8 +151,8 @@ extension Cluster {
         }
     }
 
-    /// Reads what a node has written: each frame follows the one before, no stamp is used twice, and what a process
-    /// lost with its memory is lost to all.
+    /// Reads the node's new frames, and checks that each follows its predecessor, that no stamp is used twice, and that
+    /// no node still has frames which their author lost and continued without.
     func readOwnFrames(_ index: Int, _ node: ClusterNode, author: Replica? = nil) {
         for frame in node.core.sent[node.framesRead...] {
             let header = frame.header
@@ -190,7 +193,7 @@ extension Cluster {
         node.framesRead = node.core.sent.count
     }
 
-    /// A node may have another name from now on.
+    /// Records that the node has switched to another replica id, if it has.
     func noteName(_ index: Int, _ node: ClusterNode) {
         guard node.replica != node.formerReplica else { return }
         note("node \(slots[index].number) is \(node.replica) from now on")
@@ -285,7 +288,7 @@ extension Cluster {
         #endif
     }
 
-    /// The cut of a node is nowhere ahead of what those it counts have applied, once they had it.
+    /// Checks that a node's cut is never ahead of the versions of a member that it counts, once these have covered it.
     private func checkCuts() {
         for index in members {
             guard let node = slots[index].node, node.takesWrites, !isSpread || !spreading.hasLostDisk else { continue }
@@ -392,8 +395,9 @@ extension Cluster {
             history += History(of: node.core.partition(partition).pointee)
         }
         history.keptStrings = 0
-        // A remove of what a crash has lost everywhere is remembered: no node can know that it will never come.
-        // A node that has counted a peer, and stopped before its disk had that peer, keeps its history for the next one.
+        // A node keeps a remove whose target a crash has lost everywhere, because it cannot know that the write will
+        // never come. A node that counted a peer, but stopped before saving that peer to disk, keeps its history for
+        // the next peer.
         if !node.core.partition(0).pointee.isStandalone, !node.network.hasEverMet { return nil }
         if counts.crashes > 0 {
             history.deferredKeys = 0
@@ -449,7 +453,7 @@ extension Cluster {
         let others = slots.compactMap(\.node).filter { $0 !== node && (!$0.isOutside || $0.isHandingOver) }
         let present = node.report.peers.filter { ["member", "joining"].contains($0.membership) }
         if present.isEmpty, !node.report.peers.isEmpty || node.settings.seeds.isEmpty { return }
-        // A crash without a word shows when the link has been silent for long enough.
+        // A silent crash is noticed only when the link has been silent for long enough.
         let isSilentUntil = now - node.settings.timing.linkSilenceMilliseconds
         let isLost = slots.contains { slot in
             guard slot.disk == nil, let peer = present.first(where: { $0.node == slot.number }) else {

@@ -77,7 +77,7 @@ extension Cluster {
         }
         readOwnFrames(index, node)
         drain(index)
-        // The shell is woken by what was written.
+        // A write wakes the node's replication, as it would wake the peer thread.
         planTurn(index, in: Int64(random.below(3)))
     }
 

@@ -1,5 +1,5 @@
-/// Nodes that keep a log: what their shells do for them, what a crash leaves of it, and that they come back as what
-/// it says.
+/// Nodes that keep a log: the disk work that a server would do for them, what a crash leaves of the log, and their
+/// recovery from it.
 import A2Backlog
 import A2Base
 import A2CRDT
@@ -36,7 +36,7 @@ extension Cluster {
 
     // MARK: starting
 
-    /// A process made out of what the disk holds; of an empty one a node that is new.
+    /// Starts a process from the contents of the disk, or a new node if the disk is empty.
     func wake(_ index: Int, _ plainSettings: ReplicationSettings) -> ClusterNode? {
         guard var disk = slots[index].disk else { return nil }
         var settings = plainSettings
@@ -87,7 +87,7 @@ extension Cluster {
         if !isNew { checkRecovered(index, node: node, disk: disk, lease: lease) }
         if disk.sync != .always { disk.isWhole = false }
         if disk.isCut, let last = disk.batches.popLast() {
-            // Only now it shows how much of the batch that the crash cut is there.
+            // Only the replay reveals the versions of a batch that the crash has truncated.
             disk.batches.append(
                 ClusterDisk.Batch(
                     entries: last.entries, versions: Self.watchedPartitions.map { node.versions($0) }))
@@ -108,7 +108,7 @@ extension Cluster {
 
     // MARK: running
 
-    /// Runs twice as often as needed. No stamp lies beyond what was reserved.
+    /// Renews the clock lease once half of it is used up, so that no stamp lies beyond it.
     func renewLease(_ index: Int) {
         guard let disk = slots[index].disk, let node = slots[index].node else { return }
         var latest = moment(index).unixMilliseconds
@@ -120,7 +120,7 @@ extension Cluster {
         }
     }
 
-    /// Takes what the node has entered since the last time; it is written, not synced.
+    /// Writes the node's new log entries to its disk, without syncing them.
     func drain(_ index: Int) {
         guard let node = slots[index].node else { return }
         guard slots[index].disk != nil else {
@@ -144,7 +144,7 @@ extension Cluster {
         notePlace(index, node)
     }
 
-    /// Out of turn: a client or a peer waits for it.
+    /// Syncs the log ahead of its schedule, because a client or a peer waits for that.
     func syncNow(_ index: Int, _ node: ClusterNode) {
         drain(index)
         guard let disk = slots[index].disk, !spreading.stalledDisks.contains(index) else { return }
@@ -178,7 +178,8 @@ extension Cluster {
         if isDone { node.core.node.cluster.holdings.endSnapshot() }
         drain(index)
         if isDone, let walk = node.walk, !walk.countsOthers, !node.core.partition(0).pointee.isStandalone {
-            // Met meanwhile, it has written some partitions as one that is alone, and some not.
+            // The node met its first peer during the walk, so only some partitions were written as standalone. The
+            // snapshot is dropped.
             node.walk = nil
         } else if isDone {
             node.walk?.end = slots[index].disk?.batchesWritten
@@ -203,7 +204,8 @@ extension Cluster {
             replica: node.replica, holding: node.core.node.cluster.holdings.beginSnapshot { 0 }.holding)
     }
 
-    /// A slice of a partition that clients write to, or some of the others. Returns whether that was the last.
+    /// Writes one slice of a partition that clients use, or several of the other partitions. Returns whether the
+    /// snapshot is complete.
     private func stepWalk(_ node: ClusterNode) -> Bool {
         guard var walk = node.walk, walk.end == nil else { return false }
         defer { node.walk = walk }

@@ -49,7 +49,7 @@ extension Cluster {
 
     private var someMilliseconds: Int64 { [50, 300, 1500, 6000][random.below(4)] + Int64(random.below(500)) }
 
-    /// One end notices; the other waits for what never comes.
+    /// Breaks a connection so that only one end notices. The other end keeps waiting for data.
     private func halfOpen(_ number: Int) {
         note("connection \(number) is half open")
         connections[number].isSilent = true
@@ -65,7 +65,7 @@ extension Cluster {
         queue.insert(.heal(from: from, to: to), at: now + milliseconds)
     }
 
-    /// A group, mostly of one, and all others see nothing of each other.
+    /// Cuts off a group of nodes, usually a single one, from all the others.
     func isolate(for someTime: Int64? = nil) {
         let group = Set((0..<1 + random.below(2)).map { _ in random.below(slots.count) })
         let milliseconds = someTime ?? someMilliseconds * (chance(30) ? 3 : 1)
@@ -91,7 +91,7 @@ extension Cluster {
         connections[number].pipes[end].delayMilliseconds = [0, 10, 100, 400][random.below(4)]
     }
 
-    /// A connection too many: the dialler's replication is notified of it as if it had asked.
+    /// Opens a second connection between two nodes that already have one.
     private func connectTwice() {
         guard let number = anyConnection else { return }
         let ends = connections[number].ends
@@ -271,7 +271,7 @@ extension Cluster {
         }
     }
 
-    /// A line of the log that says of a node what an operator has to do about it.
+    /// Marks the node as needing the operator if this line of the log says so.
     func noteRefusal(_ index: Int, _ node: ClusterNode, _ text: String) {
         let name = "node \(node.replica) (\(node.settings.name)) at"
         if text.contains(name), text.contains("accepted writes under a replica id") { node.isRefused = true }

@@ -1,5 +1,4 @@
-/// Peers that the backlog has overrun, as the shells of nodes with a disk serve them: out of the batches that are
-/// there.
+/// Serves peers that the backlog has overrun from the batches on a node's disk, as a server does from its log.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -7,10 +6,11 @@ import A2NodeState
 import A2Replication
 
 extension Cluster {
-    /// A position of the log is the number of a batch, far enough apart that each is a place.
+    /// A position in the log is a batch's number times this size, which is large enough for each batch to get its own
+    /// `LogPlace`.
     private static let bytesPerBatch = LogPlaces.spacingBytesDefault
 
-    /// The log ends with the last batch written; before those that are kept there is nothing.
+    /// Tells the node where its log ends, and makes it forget the places of the batches that were dropped.
     func notePlace(_ index: Int, _ node: ClusterNode) {
         guard let disk = slots[index].disk, let log = node.core.node.backlog.log else { return }
         log.note(
@@ -22,7 +22,7 @@ extension Cluster {
         guard let disk = slots[index].disk else { return .failed("no disk") }
         var batch = Int(read.from / Self.bytesPerBatch)
         let end = Int(read.upTo / Self.bytesPerBatch)
-        // Compaction comes between, or the disk refuses.
+        // The read fails if compaction has dropped the batch, and sometimes at random, as with a disk error.
         guard batch >= disk.batchesDropped, end <= disk.batchesWritten, !chance(5) else { return .failed("gone") }
         counts.logReads += 1
         var frames: [UInt8] = []

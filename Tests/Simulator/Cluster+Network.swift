@@ -166,7 +166,7 @@ extension Cluster {
         queue.insert(.lose(connection: number, end: end, reason: "closed"), at: now + Int64(random.below(20)))
     }
 
-    /// A node learns that its end is gone.
+    /// Tells the node at this end that the connection is gone.
     func lose(_ number: Int, _ end: Int, _ reason: String) {
         let connection = connections[number]
         let here = connection.ends[end]

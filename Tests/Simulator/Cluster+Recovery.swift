@@ -33,13 +33,13 @@ extension Cluster {
         checkPair(index, node)
         if chance(40) { checkAgain(name, node: node, disk: disk, lease: lease) }
         if disk.isWhole { checkWhole(index, node) }
-        // The node is as far as its previous process was.
+        // The recovered node must still cover the cuts that its previous process had covered on disk.
         for pair in coveredOnDisk where pair.other == index && pair.otherLife == node.life - 1 {
             covered.insert(CutPair(node: pair.node, life: pair.life, other: index, otherLife: node.life))
         }
     }
 
-    /// Exactly what its log says, and nothing less than was synced.
+    /// Checks that the node has exactly the writes in its log, including all that were synced.
     private func checkExtent(_ name: String, _ node: ClusterNode, _ disk: ClusterDisk) {
         for (position, partition) in Self.watchedPartitions.enumerated() where node.phase(partition).isHeld {
             let versions = node.versions(partition)
@@ -55,7 +55,7 @@ extension Cluster {
         }
     }
 
-    /// Others make the same of the same log.
+    /// Replays the same log into another node, and checks that the result is the same.
     private func checkAgain(_ name: String, node: ClusterNode, disk: ClusterDisk, lease: Int64) {
         let other = SimNode(
             replica: disk.replicaAtStart, counted: [disk.replicaAtStart], seed: random.next(),

@@ -34,7 +34,7 @@ public final class Cluster {
         public var joins = 0
         public var departures = 0
         public var newReplicas = 0
-        /// Names that became free again, and that were taken up.
+        /// The numbers of replica ids that became free again, and of those that a node has taken.
         public var namesFreed = 0
         public var namesTaken = 0
         public var jumps = 0
@@ -51,7 +51,7 @@ public final class Cluster {
         public var setBack = 0
         /// Short-lived keys that a sweep has removed by a frame.
         public var sweptKeys = 0
-        /// Counts only the partitions that clients use.
+        /// The numbers of partitions that nodes have taken and dropped. Only the partitions that clients use count.
         public var takes = 0
         public var drops = 0
 
@@ -90,14 +90,14 @@ public final class Cluster {
         case turn(node: Int, life: Int)
         /// Bytes arrive at one end of a connection.
         case arrive(connection: Int, end: Int)
-        /// A dial comes to its end.
+        /// A dial succeeds or fails.
         case connect(node: Int, life: Int, target: Int, to: Int?)
         /// A node learns that a connection of its is gone.
         case lose(connection: Int, end: Int, reason: String)
         case client
-        /// A log is synced; a snapshot is written on.
+        /// The periodic sync of a node's log. `walk` continues a snapshot.
         case sync(node: Int, life: Int)
-        /// The node has asked for it.
+        /// A single sync that the node has requested.
         case syncOnce(node: Int, life: Int)
         case walk(node: Int, life: Int)
         case disturb
@@ -124,12 +124,13 @@ public final class Cluster {
         var comesBack = false
         /// Nil for one that keeps no log.
         var disk: ClusterDisk?
-        /// The disk as it was once.
+        /// An earlier copy of the disk, to which the node can be set back.
         var copy: ClusterDisk?
-        /// The life that began with such a copy.
+        /// The number of the life that began on a copy of the disk; 0 if none did.
         var lifeSetBack = 0
 
-        /// Everything that this process has announced is there, whatever happened to the one before.
+        /// Whether the node's disk is no copy, and its current life did not begin on one, so that it has every write
+        /// that it announces.
         var keepsWhatItSays: Bool { disk?.isCopy == false && lifeSetBack != lives }
     }
 
@@ -140,16 +141,17 @@ public final class Cluster {
     var queue = EventQueue<Event>()
     var slots: [Slot] = []
     var connections: [SimConnection] = []
-    /// Nothing gets from one to the other.
+    /// By sender and receiver, whether the path between them is cut.
     var cuts: [[Bool]]
     var delays: [[Int64]]
     var ledger = Ledger()
     var shortLived = ShortLivedKeys()
-    /// Values that clients have seen and replaced or deleted, with the stamps of that.
+    /// The values that clients have seen and then replaced or deleted, each with the stamps of the writes that removed
+    /// it.
     var replaced: [[UInt8]: [Stamp]] = [:]
     var chains = Chains()
     var covered: Set<CutPair> = []
-    /// The same, by what the other had on its disk.
+    /// Like `covered`, but for the versions that the other node had on its disk.
     var coveredOnDisk: Set<CutPair> = []
     var pipeIsSlow = false
     var spreading = Spreading()
@@ -215,7 +217,7 @@ public final class Cluster {
         for index in slots.indices { collect(index) }
     }
 
-    /// Lets happen what is due until then.
+    /// Runs the events that are due up to the time `end`, unless a check fails first.
     func advance(to end: Int64) {
         Invariants.observe(fail) {
             while failures.isEmpty, let time = queue.nextTime, time <= end, let (_, event) = queue.next() {
@@ -331,7 +333,7 @@ public final class Cluster {
         planTurn(index, in: 0)
     }
 
-    /// A process that starts empty.
+    /// Creates a node that starts without data.
     private func bear(_ index: Int, _ settings: ReplicationSettings) -> ClusterNode {
         ClusterNode(
             settings: settings, life: slots[index].lives, backlogBytes: plan.backlogBytes, hasQuotas: plan.hasQuotas,
@@ -448,7 +450,8 @@ public final class Cluster {
             || text.hasPrefix("this node was replaced") || text.contains("accepted writes under a replica id")
     }
 
-    /// A node has just begun to take writes, so no peer of its cluster may know more of its past.
+    /// Checks that no peer has more of the node's own earlier writes than the node, which has just begun to accept
+    /// writes.
     private func checkPast(_ index: Int, _ node: ClusterNode) {
         guard node.life > 1 else { return }
         for other in slots.indices where other != index && knowsMore(other, of: node) {

@@ -26,7 +26,7 @@ struct ClusterDisk {
 
     let sync: Sync
 
-    // The identity: what is written there is there.
+    // The fields of the identity file. A change of these is durable at once.
     var incarnation: UInt128 = 0
     var replica: Replica
     var members: [UInt8] = []
@@ -45,15 +45,16 @@ struct ClusterDisk {
     var firstLife = 0
     var snapshot: Snapshot?
     var batches: [Batch] = []
-    /// Dropped ones before the first.
+    /// The number of batches that were dropped from the front of `batches`.
     var batchesDropped = 0
     var batchesSynced = 0
     /// The last batch kept was cut by a crash.
     var isCut = false
-    /// The versions of the batch before all that are kept, and all that was synced when the process ended.
+    /// The versions of the watched partitions that were synced when the process ended. A recovered node must cover
+    /// them.
     var floor: [VersionVector] = []
-    /// The clocks of the watched partitions when the process ended: up to there fences may have promised that
-    /// nothing more is written.
+    /// The clocks of the watched partitions when the process ended. Its fences may have promised no further writes up
+    /// to these times.
     var moments: [Int64] = []
     /// The values that the node showed at the end of its process, if nothing was lost.
     var shown: (at: Int64, views: [KeyView])?
@@ -82,7 +83,8 @@ struct ClusterDisk {
         batchesDropped = batch
     }
 
-    /// Power is lost: what was not synced is there up to somewhere, perhaps in the middle of a batch.
+    /// Simulates a loss of power: the unsynced entries survive up to a random point, which may be in the middle of a
+    /// batch.
     mutating func lose(random: inout SeededRandom) -> Int {
         let unsynced = batchesWritten - batchesSynced
         guard unsynced > 0 else { return 0 }

@@ -54,32 +54,33 @@ final class ClusterNode {
     let life: Int
     var links: [Link] = []
     var nextLink = 1
-    /// The turn that counts: earlier wishes may still be in the queue.
+    /// The time of the node's next turn. The queue may still hold superseded turns, which are ignored unless this time
+    /// has come.
     var nextTurn = Int64.max
     var turns = 0
     var lines: [Line] = []
     /// The node has left or was expelled: it takes no part in what all must agree on.
     var isOutside = false
-    /// A peer has refused it, and it is about to be ended and emptied. Others may take it, so its gate may be open; its
-    /// clients have been sent elsewhere.
+    /// A peer has refused the node, which is about to be stopped and emptied. It gets no more clients, although other
+    /// peers may accept it, so that its write gate may be open.
     var isGivenUp = false
     var isAskedToLeave = false
     /// The node's holding at the last check.
     var formerHolding = Holding.everything
     /// The partitions that this process has dropped.
     var dropped = PartitionSet()
-    /// Asked to leave, and not gone before all it has is with another node.
+    /// Whether the node has been asked to leave, and is waiting until another node has all its writes.
     var isHandingOver: Bool { core.node.writeGate?.text.hasPrefix("READONLY this node is leaving") == true }
     /// The hand-over is complete. No member will link with this process again.
     var hasLeft: Bool { lines.contains { $0.text.hasSuffix("it has left the cluster and can be stopped") } }
-    /// A member refuses it for its name: the operator has to start it empty.
+    /// A member refuses the node because of its replica id, so the operator has to start it empty.
     var isRefused = false
     /// The node has lost the only copy of a partition, and may join once the operator has given that up.
     var needsExpel = false
     /// The cluster state that the node last asked to persist.
     var cluster: KeptCluster
     var isUnsure: Bool
-    /// The name it was last seen under.
+    /// The replica id that the node had at the last check.
     var formerReplica: Replica
     /// The number of the node's own frames that have been read.
     var framesRead = 0

@@ -1,5 +1,5 @@
-/// The parameters of a cluster's run: how many nodes, how long, and what may go wrong. Percentages are of a die
-/// that is thrown whenever something is disturbed.
+/// The parameters of a cluster's run: how many nodes, how long, and what may go wrong. Each time that the cluster is
+/// disturbed, one of `faults` is drawn by its weight.
 import A2Base
 import A2CRDT
 import A2Keyspace
@@ -8,7 +8,7 @@ import A2Replication
 
 public struct ClusterPlan: Sendable {
     public enum Profile: String, CaseIterable, Sendable {
-        /// Nothing fails but the weather: delays, chunks, some skew.
+        /// No faults, only delays, fragmented reads and some clock skew.
         case calm
         /// Connections break, stall and come back.
         case flaky
@@ -16,7 +16,7 @@ public struct ClusterPlan: Sendable {
         case slow
         /// Whole nodes cut off from each other, in one direction or both, for long.
         case partitions
-        /// Processes end without a word and come back empty.
+        /// Processes crash, and come back empty.
         case crashes
         /// Nodes join, leave, are expelled, come back.
         case churn
@@ -24,9 +24,9 @@ public struct ClusterPlan: Sendable {
         case clocks
         /// Clocks minutes apart.
         case skewed
-        /// Bits turn on the way.
+        /// Bits flip in transit.
         case flips
-        /// All of it but turned bits and clocks minutes apart.
+        /// All of these faults except flipped bits and clocks that are minutes apart.
         case everything
         /// Nodes that keep a log: crashes that lose its tail, restarts, power lost everywhere at once.
         case disks
@@ -36,7 +36,7 @@ public struct ClusterPlan: Sendable {
         case slowWalks
         /// Some keep a log and some do not.
         case mixed
-        /// Nodes lose their past again and again, for so long that the names they gave up are free again and taken up.
+        /// Nodes lose writes again and again, for so long that their former replica ids become free and are reused.
         case names
         /// Directories are copied, and nodes set back to such a copy.
         case copies
@@ -44,7 +44,7 @@ public struct ClusterPlan: Sendable {
         case alone
         /// Nodes without --node-id start at different times, crash and join. The operator never has to step in.
         case founding
-        /// Logs, snapshots, and all that else can go wrong.
+        /// Logs and snapshots, together with all other faults.
         case diskEverything
         /// Three nodes and no faults. One link is much slower than the others, so removes overtake the writes that they remove.
         case unequalDelays
@@ -62,18 +62,16 @@ public struct ClusterPlan: Sendable {
     public var disturbMilliseconds = 300
     public var backlogBytes = 1 << 16
     public var outputBytesMax = 1 << 20
-    /// So much of a partition's state is written at a time; the sender continues in between.
+    /// The size of one slice of a partition's state. The sender keeps working between slices.
     public var stateMessageBytesMax = 1 << 18
     /// Pipes that take a few bytes a millisecond.
     public var slowPipesPercent = 0
     public var timing: ReplicationTiming
-    /// Weights of what disturbs.
+    /// The faults that may be injected, each with its relative weight.
     public var faults: [(ClusterFault, Int)] = []
     public var skewMilliseconds: Int64 = 30
     /// Parts in a million that a clock may gain or lose.
     public var driftMax = 200
-    /// FLUSHDB among the commands; then nothing is counted.
-    public var flushes = false
     public var bigValues = false
     /// Most commands patch a string.
     public var patchesMostly = false
@@ -85,8 +83,8 @@ public struct ClusterPlan: Sendable {
     public var assignsNodeIDs = false
     /// Words are added to texts.
     public var appends = false
-    /// Values are replaced and deleted that no other write makes, and none of them may come back. Not where a crash can
-    /// take a remove with it.
+    /// Whether clients replace and delete unique values, none of which may reappear. Must be off where a crash can lose
+    /// a remove.
     public var replaces = false
     /// How many nodes of a hundred keep a log.
     public var durablePercent = 0
@@ -98,11 +96,13 @@ public struct ClusterPlan: Sendable {
     public var losesMember = false
     /// About how long between two snapshots; 0: none.
     public var walkMilliseconds = 0
-    /// Between the slices of the partition of most keys, at most; 0: as between all others.
+    /// The longest pause between two snapshot slices of the partition that has most keys; 0 uses the same pauses as for
+    /// the others.
     public var slowWalkMilliseconds = 0
     /// Keys with the tag {a} can be quotas.
     public var hasQuotas = false
-    /// As on a real node. Otherwise most partitions of a node without a disk have two, which is quicker.
+    /// Whether every partition has all databases, as on a real node. Otherwise most partitions of a node without a disk
+    /// have only two, which is quicker.
     var hasAllDatabases = false
     public var faultsOfQuotas: QuotaFaults = []
     /// Nil: every node holds everything.
@@ -243,7 +243,7 @@ public struct ClusterPlan: Sendable {
         #endif
     }
 
-    /// The shipping intervals shortened, so that little time shows much.
+    /// The default intervals, shortened so that a short run covers many of them.
     static var quickTiming: ReplicationTiming {
         var timing = ReplicationTiming()
         timing.handshakeMilliseconds = 1500
@@ -265,7 +265,7 @@ public struct ClusterPlan: Sendable {
 public enum ClusterFault: Sendable {
     /// A connection breaks, at any byte.
     case reset
-    /// One end of a connection is gone without a word.
+    /// One end of a connection disappears, and the other end is not told.
     case halfOpen
     /// Nothing gets from one node to another for a while.
     case cut
@@ -274,16 +274,16 @@ public enum ClusterFault: Sendable {
     /// One node is cut off from all others in both directions, for so long that they remove expired keys without it.
     case absence
     case slowDown
-    /// A second connection where there is one.
+    /// Two nodes that are already connected get a second connection.
     case twice
     case crash
     /// A process ends in order and comes back.
     case restart
     /// The directory of a node is copied as it is just then.
     case copy
-    /// A process ends, and what comes back has the copy of its directory.
+    /// A process ends, and restarts on the earlier copy of its directory.
     case setBack
-    /// Every process ends at once, without a word.
+    /// All processes crash at once.
     case powerLoss
     case join
     /// A node joins, and does not reach one of the members for seconds.
@@ -301,6 +301,6 @@ public enum ClusterFault: Sendable {
     case replan
     /// A process stays away until it has substitutes.
     case longDeath
-    /// The next node that has a partition of the clients in some phase crashes.
+    /// The next node crashes whose copy of a clients' partition reaches a chosen phase of a move.
     case crashInPhase
 }

@@ -5,12 +5,12 @@ import A2PeerWire
 
 public struct MessageMaker {
     public var random: SeededRandom
-    /// The replicas that the messages name, and up to which time.
+    /// The range of node ids that the messages name. `latestTick` bounds their stamps.
     public var nodes: ClosedRange<UInt8> = 1...255
     public var latestTick: UInt64 = 1 << 54 - 1
     public var hosts = ["localhost", "10.0.0.7", "fe80::1%eth0", "a-very.long_name.example.org"]
     public var ports = 1...65535
-    /// The clock of who says them; nil: any.
+    /// The sender's clock, as stated in its heartbeats; nil for random times.
     public var unixMilliseconds: Int64?
 
     public init(random: SeededRandom) { self.random = random }

@@ -23,7 +23,7 @@ struct ShortLivedKeys {
         let key: [UInt8]
         let keeper: Int
         var renewedAt: Int64
-        /// The keeper has seen it.
+        /// Whether the node that renews the key has seen it.
         var isKept = false
     }
 

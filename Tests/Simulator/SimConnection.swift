@@ -22,11 +22,11 @@ final class SimConnection {
         var lastDue: Int64 = 0
         /// An arrival has been planned.
         var isPlanned = false
-        /// The sender has closed: what waits comes, then the end.
+        /// The sender has closed. The waiting bytes are delivered, and then the end of the stream.
         var isFinished = false
         /// Some of what was sent is lost, so nothing that is sent after it may come.
         var isBroken = false
-        /// For a flip: this many bytes later one bit turns.
+        /// The number of bytes after which one bit is flipped; nil for no flip.
         var bytesToFlip: Int?
 
         var room: Int { max(capacity - bytesWaiting, 0) }
@@ -78,9 +78,9 @@ final class SimConnection {
 
     /// The dialler and the acceptor.
     var ends: [End]
-    /// Towards the acceptor, and towards the dialler: a pipe has the number of the end it comes from.
+    /// Pipe 0 leads to the acceptor, and pipe 1 to the dialler: a pipe has the index of the end that sends into it.
     var pipes: [Pipe]
-    /// An end went without a word: nothing answers.
+    /// One end has disappeared without closing, so nothing answers.
     var isSilent = false
 
     init(dialler: End, acceptor: End, pipes: [Pipe]) {

@@ -258,7 +258,8 @@ public final class SimDisk: Disk {
         do throws(StorageError) {
             try step(.sync, "sync", path)
         } catch {
-            // The system gives up on what it could not write: it is in memory, taken for clean, and nowhere else.
+            // After a failed sync, the kernel marks the unwritten pages as clean: they stay readable, but may never
+            // reach the disk.
             if operationsLeft > 0 { settle(node) }
             throw error
         }

@@ -32,7 +32,7 @@ public struct SentFrame: Sendable {
     /// The frame's index among those at this position.
     public let number: Int
     public let header: FrameHeader
-    /// Without those whose patches it only packs.
+    /// The keys that the frame changes, without those whose patches it only packs.
     public let keys: [DatabaseKey]
     public let packs: [(key: DatabaseKey, range: ClosedRange<Stamp>)]
 }
@@ -76,7 +76,8 @@ public final class SimNode {
     public private(set) var beats: [Beat] = []
     public private(set) var fences = VersionVector()
     private var stability = Stability()
-    /// The members that the node takes for linked when it packs patches; nil, and it packs none.
+    /// The members that this node treats as connected. Patches are packed only after these members have acknowledged
+    /// them; nil disables packing.
     public var linked: [Replica]?
 
     private let memory: UnsafeMutableRawPointer
@@ -180,7 +181,8 @@ public final class SimNode {
     /// The time that determines what clients see.
     public var now: Int64 { executor.context.pointee.nowMilliseconds }
 
-    /// The latest time by which any node may have judged what is in these partitions: stamps may be ahead of the clock.
+    /// The latest of the node's time and the clocks of these partitions, whose stamps may be ahead of it. No node can
+    /// have judged the expiry of their contents by a later time.
     public func moment(_ partitions: [Int]) -> Int64 {
         partitions.reduce(now) {
             max($0, node.partitions[$1].pointee.momentMilliseconds)
@@ -189,7 +191,8 @@ public final class SimNode {
 
     // MARK: the client
 
-    /// Runs one command as a client would send it. `plainly`: the way the server takes for one key.
+    /// Runs one command as a client would send it. With `plainly`, it may take the server's shortcut for commands with
+    /// one key.
     public func run(_ arguments: [[UInt8]], plainly: Bool = false) -> ReplyValue {
         query.append("*\(arguments.count)\r\n")
         for argument in arguments {

@@ -59,8 +59,8 @@ public struct Simulation {
         let seen: KeyView
         /// How many frames of each origin the node had.
         var since: [Int]
-        /// The node's own client named it: even a write that leaves no frame, as a SET into the past does where
-        /// nothing was, fails the EXEC.
+        /// Whether a command of the node's own client has named the key. Even a write that leaves no frame fails the
+        /// EXEC, such as a SET of a missing key with a deadline in the past.
         var wasNamed = false
     }
 
@@ -90,7 +90,7 @@ public struct Simulation {
         for _ in members {
             var row: [Link] = []
             for _ in members { row.append(Link(percent: [15, 60, 100][random.below(3)])) }
-            // The shadow may hear of one much later than of another: no member waits for it.
+            // The shadow may receive one member's frames much later than another's, because no member waits for it.
             row.append(Link(percent: [1, 15, 100][random.below(3)]))
             links.append(row)
         }
@@ -239,7 +239,8 @@ public struct Simulation {
         return nodes[node].receive(header, records)
     }
 
-    /// Moves a link past what its node has, and over the heartbeats in front of what it has not.
+    /// Moves the link past the frames that `node` already has, and delivers the heartbeats that precede the first
+    /// missing frame.
     private mutating func advance(_ origin: Int, _ node: Int) {
         skipApplied(origin, node)
         while links[origin][node].nextBeat < nodes[origin].beats.count {

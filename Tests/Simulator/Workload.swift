@@ -1,8 +1,8 @@
-/// Commands at random, on few keys, so that they meet.
+/// Random commands on few keys, so that they often conflict.
 import A2Base
 import A2RESP
 
-/// The contents of the keys for collections, apart from what two regions make of them at the same time.
+/// The types of collection that a workload writes.
 public enum CollectionTypes: Sendable, CaseIterable {
     case setsAndHashes, listsAndSortedSets
     /// Sets, and hashes whose fields have deadlines.
@@ -172,7 +172,7 @@ struct Workload {
         }
     }
 
-    /// In a process whose keys hold short values only.
+    /// Whether this process has a lowered limit on the size of values, so that the workload can reach it.
     private static var reachesLimit: Bool { Limits.valueBytesMax < Limits.bulkBytesMax }
 
     /// Makes a value about as long as it can be, or longer.

@@ -7,14 +7,14 @@
 ///     others                     rules that follow from those, for every command that writes
 public struct Conflict: Sendable, CustomStringConvertible {
     public let name: String
-    /// On node 1, and then everywhere, before anything happens.
+    /// Commands that run on node 1 and reach all nodes before the steps begin.
     public let before: [String]
-    /// "2 DEL k": on which node, which has not heard of the others since `before`; "sync": until it has. `k` and `l` are
-    /// keys of one partition.
+    /// A step such as "2 DEL k" runs a command on node 2. The nodes exchange nothing between steps, except at the step
+    /// "sync". `k` and `l` are keys of one partition.
     public let steps: [String]
-    /// "GET k": what every node answers in the end.
+    /// Commands such as "GET k", each with the reply that every node must give in the end.
     public let shows: [(command: String, reply: String)]
-    /// The row touches other keys than its own.
+    /// Whether the row must run alone, because it touches keys other than its own.
     public let isAlone: Bool
 
     public var description: String { name }
@@ -29,12 +29,12 @@ public struct Conflict: Sendable, CustomStringConvertible {
         self.isAlone = isAlone
     }
 
-    /// The words of a command, with names of its own for `k` and `l`.
+    /// The words of a command, with `prefix` put before the keys `k` and `l`.
     public static func words(_ command: String, prefix: String) -> [String] {
         command.split(separator: " ").map { $0 == "k" || $0 == "l" ? prefix + $0 : String($0) }
     }
 
-    /// How many of these steps go together: one, or a MULTI with its EXEC, and none of a "sync".
+    /// The number of leading steps that run together: 0 for "sync", all from a MULTI to its EXEC, and otherwise 1.
     public static func stepsAtOnce(_ steps: ArraySlice<String>) -> Int {
         guard let first = steps.first, first != "sync" else { return 0 }
         guard first.hasSuffix("MULTI"), let end = steps.firstIndex(where: { $0.hasSuffix("EXEC") }) else { return 1 }
@@ -44,7 +44,7 @@ public struct Conflict: Sendable, CustomStringConvertible {
     public static let all: [Conflict] =
         values + counters + patches + removals + deadlines + wholeKeys + transactions + collections + documents
 
-    // A time that no test sees, in milliseconds and in seconds; and one later still.
+    // Two deadlines in Unix milliseconds, both so far ahead that no test reaches them.
     static let soon = "4000000000000"
     static let late = "5000000000000"
 

@@ -2,7 +2,8 @@
 
 public struct GroupOrLibraryConflict: Sendable, CustomStringConvertible {
     public let description: String
-    /// Before the link is cut, on the first node; then on each side, the second later.
+    /// The commands that the first node runs before the link is cut. `sides` has those of each side during the cut; the
+    /// second side writes later.
     public let before: [[String]]
     public let sides: [[[String]]]
     /// After the link has healed, on any node: a command, and the texts of its reply.
@@ -127,7 +128,8 @@ public struct GroupOrLibraryConflict: Sendable, CustomStringConvertible {
             answers: ["XPENDING s g": "1 1-0 1-0 c 1"]),
     ]
 
-    /// Runs the table; returns what came out otherwise. `call` gives the texts of a reply, `setLinks` returns when all is across.
+    /// Runs all rows, and returns a message for each wrong answer. `call` returns the texts of a reply.
+    /// `setLinks(true)` must return only when all writes have been replicated.
     public static func failures(
         nodes: Int, call: (_ node: Int, [String]) throws -> [String], setLinks: (_ areUp: Bool) throws -> Void
     ) rethrows -> [String] {

@@ -6,7 +6,7 @@ public final class PseudoTerminal {
     public let identifier: pid_t
     private let master: Int32
     private var shown: [UInt8] = []
-    /// Output before this has been waited for.
+    /// The offset in `shown` up to which earlier waits have consumed the output.
     private var seen = 0
     private var status: Int32?
 
@@ -47,7 +47,7 @@ public final class PseudoTerminal {
 
     public func signal(_ number: Int32) { kill(identifier, number) }
 
-    /// Keys, all of them, however slowly they are taken; what is shown meanwhile is read.
+    /// Types all of `text`, however slowly the program reads it, and collects the program's output meanwhile.
     public func type(_ text: String) throws {
         var rest = Array(text.utf8)[...]
         let end = Date().addingTimeInterval(60)
@@ -98,7 +98,7 @@ public final class PseudoTerminal {
         shown.withUnsafeBytes { bytes -> Int? in
             guard let base = bytes.baseAddress, let first = wanted.first else { return nil }
             var at = start
-            // Megabytes are looked through: by the system's own functions, also in a debug build.
+            // Uses memchr and memcmp, because the output can have megabytes and a debug build is slow.
             while bytes.count - at >= wanted.count, let next = memchr(base + at, Int32(first), bytes.count - at) {
                 at = UnsafeRawPointer(next) - base
                 if bytes.count - at < wanted.count { return nil }

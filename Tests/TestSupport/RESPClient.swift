@@ -115,18 +115,18 @@ public final class RESPClient {
         try flush()
     }
 
-    /// Hands everything enqueued to the kernel, taking in replies meanwhile.
+    /// Sends all enqueued bytes, and reads replies meanwhile.
     public func flush() throws {
         let deadline = Deadline(seconds: timeoutSeconds)
         while sentCount < outgoing.count { try turn(deadline) }
     }
 
-    /// Hands over as much of what is enqueued as the kernel takes now.
+    /// Sends as many of the enqueued bytes as the kernel accepts now.
     public func sendEnqueued() throws {
         if sentCount < outgoing.count { try writeAvailable() }
     }
 
-    /// Writes without reading: what a client does that never takes its replies. Stops when the kernel takes no more.
+    /// Writes without reading any replies, until the kernel accepts no more. Returns the number of bytes written.
     public func sendWithoutReading(raw bytes: [UInt8]) -> Int {
         bytes.withUnsafeBytes { Glibc.send(descriptor, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL)) }
     }
@@ -141,7 +141,7 @@ public final class RESPClient {
         }
     }
 
-    /// Reads what is here already and forgets it; returns how much that was.
+    /// Reads and discards the bytes that have arrived, and returns their number.
     public func dropAvailable() -> Int {
         withUnsafeTemporaryAllocation(byteCount: 1 << 18, alignment: 16) { space in
             max(recv(descriptor, space.baseAddress, space.count, Int32(MSG_DONTWAIT)), 0)

@@ -132,7 +132,7 @@ extension Reply: CustomStringConvertible {
     }
 }
 
-/// Bytes as redis-cli would parse them.
+/// The bytes as text, with the escapes that redis-cli parses, cut off after `limit` bytes.
 public func escaped(_ bytes: [UInt8], quoted: Bool = true, limit: Int = 2000) -> String {
     var text = quoted ? "\"" : ""
     for byte in bytes.prefix(limit) {

@@ -14,7 +14,7 @@ public enum Search {
         variables.reduce(into: [:]) { $0[$1] = TestEnvironment.variable($1) }
     }
 
-    /// The arguments are the defaults.
+    /// The seeds to run. A2_RUNS overrides `count`, and A2_SEED overrides `first`; A2_SEED alone gives that one seed.
     public static func seeds(count: Int, from first: UInt64 = 0) -> Range<UInt64> {
         let start = seed ?? first
         return start..<start + UInt64(runs ?? (seed == nil ? count : 1))

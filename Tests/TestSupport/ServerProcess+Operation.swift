@@ -53,7 +53,7 @@ extension ServerProcess {
         guard isReady else { throw TestSupportError("the node is not ready:\n\(log)") }
     }
 
-    /// SIGHUP, and the line that tells what came of it.
+    /// Writes `configuration` if given, sends SIGHUP, and waits for a new log line that contains `text`.
     public func reload(_ configuration: String? = nil, says text: String = "configuration reloaded") throws {
         if let configuration { _ = try directory.write(configuration, to: "a2.toml") }
         let before = lines(text).count

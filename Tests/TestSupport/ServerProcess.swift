@@ -131,7 +131,7 @@ public final class ServerProcess {
         return client
     }
 
-    /// SIGTERM, and SIGKILL for one that does not go.
+    /// Sends SIGTERM, and SIGKILL if the server does not exit.
     public func stop() { if end(SIGTERM) == nil { end(SIGKILL) } }
 
     /// Returns nil if the server outlives the signal.

@@ -16,7 +16,8 @@ public enum TestEnvironment {
     /// Tests that take gigabytes or minutes run only when asked for.
     public static var runsSlowTests: Bool { variable("A2_SLOW_TESTS") != nil }
 
-    /// The reruns without a rule of a2 test only the tests, so they are left to `.ci/nightly`.
+    /// Whether tests are rerun with a rule of a2 disabled. Such runs check only the tests, so they are left to
+    /// `.ci/nightly`.
     public static var runsMutations: Bool { variable("A2_MUTATIONS") != nil }
 
     /// A plain `swift test`. Package.swift reads the same variable.

@@ -5,7 +5,7 @@ public enum UserConflicts {
     private static let allowed = "OK"
     private static let denied = "User"
 
-    /// `U` stands for the user. Of an answer the first word counts.
+    /// `U` stands for the user. Only the first word of each reply is compared.
     private static let rows: [(left: String, right: String, answers: KeyValuePairs<String, String>)] = [
         ("DELUSER U", "SETUSER U on >new +set", ["AUTH U new": "WRONGPASS", "ACL DRYRUN U GET a": "ERR"]),
         ("DELUSER U; SETUSER U on >new", "SETUSER U >evil", ["AUTH U evil": "WRONGPASS", "AUTH U new": "OK"]),
@@ -51,7 +51,8 @@ public enum UserConflicts {
         ),
     ]
 
-    /// `run` uses a new client each time. `setLinks` parts node 0 from the others, or joins them and waits.
+    /// `run` uses a new client each time. `setLinks` cuts node 0 off from the others, or reconnects it and waits for
+    /// replication.
     public static func failures(
         nodes: Int, run: (_ node: Int, _ command: [String]) throws -> [String], setLinks: (_ areUp: Bool) throws -> Void
     ) rethrows -> [String] {

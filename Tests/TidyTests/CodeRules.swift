@@ -213,7 +213,8 @@ enum CodeRules {
         return file.tokens.filter { $0.isWord(word) }.map { Violation(file, $0.line, "'\(word)' in an unlisted file") }
     }
 
-    /// A literal that is one of `names`, which are in capitals: as it is written, or in any case where it is compared.
+    /// Finds string literals that equal one of `names`, which are in capitals. Literals in a case-insensitive
+    /// comparison match in any case.
     static func commandNames(_ names: Set<String>, _ file: SourceFile) -> [Violation] {
         let tokens = file.tokens
         return tokens.indices.dropFirst(2).filter { index in

@@ -72,7 +72,8 @@ struct ArgumentSyntax: Equatable {
 
         init(words: [String]) { self.words = words }
 
-        /// Sequences with | between them. The shortest one counts; choices of different lengths leave it open.
+        /// Parses alternatives that are separated by |. `mandatory` is the length of the shortest, and different
+        /// lengths make the syntax open.
         mutating func alternatives(until close: String?) -> (mandatory: Int, isOpen: Bool)? {
             var lengths: [Int] = []
             var isOpen = false
@@ -89,7 +90,7 @@ struct ArgumentSyntax: Equatable {
                     isOpen = true
                 case "<":
                     guard let inner = alternatives(until: ">"), take(">") else { return nil }
-                    // One of them must be given, though each may begin with something in brackets.
+                    // A choice in <> needs at least one word, even if each alternative begins with an optional part.
                     length += max(inner.mandatory, 1)
                     isOpen = isOpen || inner.isOpen
                 case "]", ">": return nil

@@ -3,7 +3,8 @@ import Foundation
 import Testing
 
 @Suite struct ManualTests {
-    /// The parts of a quoted line that are always the same, of all lines of an entry.
+    /// The fixed text of a Diagnostics heading, which the test looks for in the sources. In a heading, `...` stands for
+    /// a variable, and `; ` separates alternative messages.
     static func fragments(of term: String) -> [String] {
         term.split(separator: "...").flatMap { part in
             // Where an entry has several lines, they are separated by semicolons.

@@ -17,7 +17,7 @@ enum TextRules {
             ? [] : [Violation(file, 1, "begins without a comment that says what the file is")]
     }
 
-    // Put together here, so that this file does not say them.
+    // The markers are concatenated, so that this file does not violate its own rule.
     private static let unfinished = ["TO" + "DO", "FIX" + "ME", "XX" + "X"]
 
     static func unfinishedWork(_ file: SourceFile) -> [Violation] {
@@ -93,7 +93,7 @@ enum TextRules {
             let before = range.lowerBound > line.startIndex ? line[line.index(before: range.lowerBound)] : nil
             let after = range.upperBound < line.endIndex ? line[range.upperBound] : nil
             let continues = before.map { isWordCharacter($0) || "./~-}*)$".contains($0) } ?? false
-            // A folder alone is named as well as one with something in it; "/homepage" is none of them.
+            // Matches the folder alone or with a path below it, but not a longer name such as "/homepage".
             if !continues, !isWordCharacter(after), after != "-" { return true }
             rest = line[range.upperBound...]
         }

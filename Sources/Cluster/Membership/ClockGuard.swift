@@ -25,7 +25,7 @@ public struct ClockGuard: Sendable {
 
     /// Slewing advances the wall clock against the monotonic one by at most one part in this many; more is a jump.
     private static let slewDivisor: Int64 = 60
-    /// Clients would not wait longer than this for writes to be accepted again.
+    /// A clock lead above this counts as long: clients would not wait that long for writes to be accepted again.
     private static let longMilliseconds: Int64 = 600_000
 
     private static let lagMillisecondsMax: Int64 = 5000
@@ -38,7 +38,7 @@ public struct ClockGuard: Sendable {
     private var lastMonotonicMilliseconds: Int64
     /// The latest local wall time that the peers' clocks had also reached.
     private var confirmedMilliseconds = Int64.min
-    /// Since when, in monotonic time, the wall has been ahead of the baseline.
+    /// The monotonic time at which the wall clock was found to have jumped ahead of the baseline; nil if it has not.
     private var jumpedAtMilliseconds: Int64?
 
     public init(_ now: Moment, limitMilliseconds: Int64 = 60_000) {
@@ -59,7 +59,7 @@ public struct ClockGuard: Sendable {
         Self.sum(max(now.unixMilliseconds, confirmedMilliseconds), limitMilliseconds)
     }
 
-    /// The latest stamp that need not wait.
+    /// The latest stamp of a peer that is accepted now. Frames with later stamps are held.
     public func latestFollowed(_ now: Moment) -> Stamp {
         let milliseconds = followedMilliseconds(now) - Stamp.epochMilliseconds
         guard milliseconds >= 0 else { return .zero }
@@ -104,7 +104,8 @@ public struct ClockGuard: Sendable {
     private mutating func judge(_ leaseUnixMilliseconds: Int64?, _ now: Moment) -> ClockVerdict {
         let offset = Self.offset(now)
         noticeJump(offset, now)
-        // A clock that was behind has been corrected. The peers need not be in reach to confirm the time that they had.
+        // Accept a jump to the time of the peers' last samples: a slow clock has been corrected. The peers need not be
+        // reachable for that.
         if jumpedAtMilliseconds != nil, let lead = lead(of: offset, heardAfter: nil),
             lead.magnitude <= limitMilliseconds
         {

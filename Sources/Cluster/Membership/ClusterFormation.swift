@@ -24,7 +24,8 @@ public struct ClusterFormation: Sendable {
 
     public enum Decision: Equatable, Sendable {
         case found(nodeID: UInt8)
-        /// The joiner copies the member's promises, which a rolling restart of diskless members would otherwise lose.
+        /// The joiner copies the member's promises of node ids, which a rolling restart of diskless members would
+        /// otherwise lose.
         case join(ClusterID, nodeID: UInt8, promises: [NodeIDHolder])
     }
 
@@ -100,7 +101,8 @@ public struct ClusterFormation: Sendable {
         phase = .member(id)
     }
 
-    /// `peers` are polled too, because they may have the data of the cluster that the node gives up.
+    /// Returns to the waiting phase. `peers` are polled too, because they may have the data of the cluster that the
+    /// node gives up.
     public mutating func wait(ticket: UInt64, peers: [PeerAddress]) {
         phase = .waiting
         self.ticket = ticket
@@ -168,7 +170,8 @@ public struct ClusterFormation: Sendable {
         noteChange()
     }
 
-    /// Nodes advertise only their direct peers, so a node that is gone drops out once its peers have restarted.
+    /// Advances the step and rebuilds `addresses` from the answers. Nodes advertise only their direct peers, so a node
+    /// that is gone drops out once its peers have restarted.
     private mutating func noteChange() {
         step += 1
         changedStep = step

@@ -64,7 +64,8 @@ public struct FailureDetector: Sendable {
     private var hasRefuted = false
     private var disk = DiskProgress()
     private var lossProbation = Probation()
-    /// Set while this node has such a fault, or had it a moment ago, and a peer can do its work.
+    /// Why this node declares itself stalled; nil if it does not. Set while it has the fault, or had it a moment ago,
+    /// and a peer can do its work.
     public private(set) var stall: StallCause?
 
     private struct OutstandingProbe: Sendable {
@@ -207,7 +208,7 @@ public struct FailureDetector: Sendable {
         let present = now.monotonicMilliseconds
         let gap = present - (exchange(&lastTickMilliseconds, with: present) ?? present)
         excuseOwnPause(gap, present)
-        // A thread that is late has not read the answers either.
+        // Cap the elapsed time, because a thread that runs late has not yet read the peers' answers.
         judgeProgress(elapsedMilliseconds: min(gap, timing.probeMilliseconds / 4), present)
         var events: [DetectorEvent] = []
         if hasRefuted { events.append(.refuted(incarnation: incarnation)) }
@@ -223,8 +224,9 @@ public struct FailureDetector: Sendable {
         return events
     }
 
-    /// Missing answers count only against a minority, since they may be this node's fault, or all nodes may be
-    /// overloaded. A peer's own report counts whenever any node works.
+    /// Decides which nodes are stalled. Missing answers count against peers only if at least as many nodes work,
+    /// because this node may be at fault, or all nodes may be overloaded. A peer's own report of a stall counts
+    /// whenever any node works.
     private mutating func judgeProgress(elapsedMilliseconds: Int64, _ present: Int64) {
         disk.idleMilliseconds += elapsedMilliseconds
         let heard = peers.indices.filter { peers[$0].isHeard(present, timing) && peers[$0].condition != .stopped }

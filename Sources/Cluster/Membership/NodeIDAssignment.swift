@@ -16,7 +16,8 @@ public struct NodeIDAssignment: Sendable {
 
     /// One holder for each id in use, ascending. A row of the table overrides a promise.
     public func holders(_ table: MemberTable) -> [NodeIDHolder] {
-        // An expelled node may spend its share of the quotas until it is retired.
+        // The id of a departed node can still be in use: an expelled node may spend its share of the quotas until it is
+        // retired.
         let unfinished = table.currents.filter {
             $0.status.isGone && (!$0.isFree || $0.shares.retiredMilliseconds == 0 || voters.contains($0.node))
         }

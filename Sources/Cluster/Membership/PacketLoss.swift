@@ -23,14 +23,16 @@ public struct PacketLoss: Sendable {
     private var lossMilliseconds: [Int64] = []
 
     public static let readingMilliseconds: Int64 = 200
-    /// An interruption of the network is one such sample on each of the two links with a peer. Two are tolerated.
+    /// The number of samples with loss from which a peer counts as lossy. An interruption of the network causes one
+    /// such sample on each of the two links with a peer, and two interruptions are tolerated.
     public static let lossySampleCountMin = 5
     private static let windowMilliseconds: Int64 = 4000
     private static let resentPercentMin: UInt64 = 5
 
     public init() {}
 
-    /// A sample with retransmissions ends only when the other end has received something after them.
+    /// Records a reading of the socket's counters. A sample with retransmissions ends only when the other end has
+    /// acknowledged something after them.
     public mutating func note(_ counters: Counters, _ now: Moment) {
         let (last, start) = readings ?? (counters, counters)
         let resent = UInt64(counters.resentSegments &- start.resentSegments)

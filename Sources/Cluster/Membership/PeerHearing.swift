@@ -4,7 +4,7 @@ import A2PeerWire
 
 /// The smoothed round-trip time of a link, computed as in TCP.
 public struct RoundTrip: Equatable, Sendable {
-    /// A longer sample means that the clock was set while the message was in flight.
+    /// The longest valid sample. A longer one means that the clock was set while the message was in flight.
     private static let millisecondsMax: Int64 = 60_000
 
     private var smoothed: Double?
@@ -114,7 +114,8 @@ struct PeerHearing: Sendable {
     mutating func judge(_ present: Int64, _ timing: DetectorTiming) {
         guard present - evidenceAtMilliseconds > timing.suspectMilliseconds else {
             suspectedAtMilliseconds = nil
-            // The last messages of a process that stops may follow its announcement.
+            // The peer still counts as stopped if it was heard shortly after its announcement: its last messages may
+            // follow that.
             if let stoppedAt = stoppedAtMilliseconds, evidenceAtMilliseconds - stoppedAt <= timing.suspectMilliseconds {
                 condition = .stopped
                 progress = PeerProgress()

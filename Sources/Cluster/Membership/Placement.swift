@@ -28,8 +28,8 @@ public struct Placement: Equatable, Sendable {
     public let follower: UInt8?
     private var planned: [[UInt8]]
 
-    /// `replaced`: members that have been dead for so long that their partitions get substitutes.
-    /// `follower` is ignored unless it is one of the members.
+    /// `replaced`: members that have been dead for `replace-after`, whose partitions get substitutes. `follower` is
+    /// ignored unless it is one of the members.
     public init(members: [Member], replaced: Set<UInt8> = [], follower: UInt8? = nil) {
         self.follower = members.first { $0.node == follower }?.node
         self.members = members.sorted { $0.node < $1.node }
@@ -47,7 +47,8 @@ public struct Placement: Equatable, Sendable {
         planned = planned.map { $0.contains(added) ? $0 : $0 + [added] }
     }
 
-    /// The plan's input. While a node changes its replica id it has two rows, of which the later statement counts.
+    /// The members of a region, as input for the plan. While a node changes its replica id it has two rows, and the one
+    /// with the later placement options counts.
     public static func members(of table: MemberTable, region: String) -> [Member] {
         let rows = table.present.filter { $0.region == region }.sorted {
             ($0.node, $1.placementVersion, $1.replica) < ($1.node, $0.placementVersion, $0.replica)
@@ -152,8 +153,8 @@ private struct Planner {
         assert(Self.spreadPartitions.allSatisfy { holders[$0].count == copies }, "the zone limit admits all copies")
     }
 
-    /// The copies that are due to each candidate, rounded up. A node holds a partition once, so the others divide what
-    /// a heavy one cannot take.
+    /// The number of copies that each candidate should hold by its weight, rounded up. A node holds a partition only
+    /// once, so the others divide the excess of a node with a high weight.
     private func shares() -> [Int] {
         let partitionCount = Self.spreadPartitions.count
         var shares = [Int](repeating: partitionCount, count: candidates.count)
@@ -182,7 +183,8 @@ private struct Planner {
         indices.count { candidates[$0].zone == candidates[index].zone }
     }
 
-    /// Orders each partition's holders by the homes that they have so far, relative to their weights.
+    /// Orders each partition's holders so that the home is the one that is home to the fewest partitions so far,
+    /// relative to its weight.
     mutating func chooseHomes() {
         var homes = [Int](repeating: 0, count: candidates.count)
         for partition in Self.spreadPartitions + [Placement.sharedPartition] {
@@ -194,7 +196,8 @@ private struct Planner {
         }
     }
 
-    /// Shares do not apply, so that a partition's substitute does not depend on those of other partitions.
+    /// Adds substitutes for the replaced holders. It ignores the nodes' shares, so that a partition's substitute does
+    /// not depend on those of other partitions.
     mutating func addSubstitutes(for replaced: Set<UInt8>) {
         let living = candidates.indices.filter { !replaced.contains(candidates[$0].node) }
         guard living.count < candidates.count else { return }

@@ -1,7 +1,8 @@
 /// Whether a node that is running also gets its work done. All times are milliseconds of the monotonic clock.
 ///
 /// A node is *stuck* while its log makes no progress or its links lose packets, which it reports itself, or while it is
-/// heard but acknowledges nothing. The failure detector calls it *stalled* only if other nodes do better, and then for a time of `Probation`.
+/// heard but acknowledges nothing. The failure detector calls it *stalled* only if other nodes do better, and keeps
+/// that verdict for the duration of a `Probation`.
 
 /// How long a node may take to answer, or its disk to finish one step.
 let stuckMillisecondsMin: Int64 = 2000
@@ -29,11 +30,11 @@ struct Probation: Sendable {
 
 struct PeerProgress: Sendable {
     var probation = Probation()
-    /// For how long the peer has been heard since a heartbeat that it has not answered; nil if there is none.
+    /// How long the peer has kept sending messages without answering a heartbeat; nil if no answer is outstanding.
     private var unansweredMilliseconds: Int64?
     private var reportedUntilMilliseconds = Int64.min
 
-    /// A node repeats the report of its stall twice a second.
+    /// How long a peer's report of its own stall stays valid. A stalled node repeats the report twice a second.
     private static let reportMillisecondsMax: Int64 = 1500
 
     mutating func expectAnswer() { unansweredMilliseconds = unansweredMilliseconds ?? 0 }
@@ -59,7 +60,7 @@ struct DiskProgress: Sendable {
     var stepCount: UInt64 = 0 { didSet { if stepCount != oldValue { idleMilliseconds = 0 } } }
     var idleMilliseconds: Int64 = 0
 
-    /// Even an idle log makes two steps a second.
+    /// Whether the log has missed a step. Even an idle log makes two steps a second.
     var isLate: Bool { stepCount > 0 && idleMilliseconds > 700 }
     var isStuck: Bool { stepCount > 0 && idleMilliseconds > stuckMillisecondsMin }
 }

@@ -9,7 +9,8 @@ public struct ReplicationSettings: Sendable {
     public var name: String
     public var region: String
     public var cluster: String
-    /// Made with the data directory, or at the start of an ephemeral node.
+    /// Identifies this life of the node's data. It is created with the data directory, or at each start of an ephemeral
+    /// node.
     public var incarnation: UInt128
     /// Where peers reach this node.
     public var advertise: PeerAddress
@@ -57,8 +58,9 @@ public struct ReplicationTiming: Equatable, Sendable {
     public var handshakeMilliseconds: Int64 = 5000
     public var dialMillisecondsMin: Int64 = 100
     public var dialMillisecondsMax: Int64 = 5000
-    /// The heartbeat intervals while frames flow, and while idle. A key's increments form one run until the cut passes
-    /// them, so more frequent increments are cheap, at the cost of keeping history a little longer.
+    /// The heartbeat intervals while frames flow, and while idle. A key's increments merge into one run until the
+    /// stable cut passes them, so longer intervals make frequent increments cheaper, at the cost of keeping history a
+    /// little longer.
     public var heartbeatBusyMilliseconds: Int64 = 250
     public var heartbeatIdleMilliseconds: Int64 = 500
     public var detector = DetectorTiming()
@@ -92,9 +94,10 @@ public struct ReplicationBounds: Equatable, Sendable {
     public var linkOutputBytesMax = 16 * 1024 * 1024
     /// How much of a partition's state is written at a time.
     public var stateMessageBytesMax = workLimit(256 * 1024, small: 512)
-    /// Fewer frames are not worth waking a thread for.
+    /// The minimum number of frames for a lane of a parallel merge. Fewer are not worth waking a thread for.
     public var framesPerLaneMin = workLimit(48, small: 2)
-    /// A smaller frame is merged in one step of a few milliseconds at most.
+    /// A frame of at least this size is staged in slices. A smaller one is merged in one step of a few milliseconds at
+    /// most.
     public var stagedFrameBytesMin = workLimit(32 * 1024, small: 256)
     /// Once a peer's flushes have removed this much in one turn, the next ones wait for a later turn.
     public var flushedBytesPerTurnMax = workLimit(8 << 20, small: 512)
@@ -105,11 +108,11 @@ public struct ReplicationBounds: Equatable, Sendable {
 public struct DetectorTiming: Equatable, Sendable {
     /// Silence after which others are asked whether they hear the peer.
     public var probeMilliseconds: Int64 = 1000
-    /// No node has heard it for this long: suspect.
+    /// A peer that no node has heard for this long becomes suspect.
     public var suspectMilliseconds: Int64 = 3000
     /// A suspect that is not refuted within this further time is dead.
     public var deadMilliseconds: Int64 = 5000
-    /// How many others are asked at a time.
+    /// How many other nodes are asked at a time whether they hear a silent peer.
     public var helperCount = 3
 
     public init() {}

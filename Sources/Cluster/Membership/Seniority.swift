@@ -1,7 +1,7 @@
 /// Since when a node has been ready for clients. Sentinel clients are sent to the node with the earliest time.
 ///
 /// Nodes compare the times that they have announced to each other, so they agree whatever their clocks say. A node that
-/// has probably lost its clients to another starts again, so that it attracts none when it returns.
+/// has probably lost its clients to another resets its time, so that it attracts no clients when it returns.
 import A2Base
 
 public struct Seniority: Sendable {

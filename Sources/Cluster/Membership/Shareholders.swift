@@ -9,7 +9,8 @@ import A2PeerWire
 public struct Shareholder: Sendable {
     public enum Presence: Equatable, Sendable {
         case present(Replica)
-        /// The node has departed, but may not know that and keep spending.
+        /// The node has departed, but may not know that and keep spending tokens. `isOff`: it is known to have stopped
+        /// spending.
         case gone(isOff: Bool)
         case retired
     }
@@ -40,7 +41,8 @@ public struct Shareholder: Sendable {
     }
 
     public var replica: Replica? { if case .present(let replica) = presence { replica } else { nil } }
-    /// A node admitted after a data loss has no share in earlier budgets: the lost node may have spent uncounted.
+    /// The node as an owner of tokens. After a data loss it is a new owner without a share in earlier budgets, because
+    /// its former process may have spent tokens without a record.
     public var owner: QuotaOwner {
         QuotaOwner(node, life: max(record.forgotMilliseconds, record.restsFromMilliseconds))
     }

@@ -82,7 +82,8 @@ struct CacheSubscriptions {
     /// The keyspaces that have an owner, ascending.
     var reachable: [KeyspaceID] { routes.filter { $0.value.owner != nil }.keys.sorted() }
 
-    /// `isInCharge` is true on one loop of the node.
+    /// Records a keyspace's route, and returns the subscriptions to send. Only one loop of the node, the one with
+    /// `isInCharge`, sends them.
     mutating func setRoute(_ route: VoterRoute, of id: KeyspaceID, isInCharge: Bool, _ node: Node) -> [AddressedMessage]
     {
         let former = routes.updateValue(route, forKey: id)
@@ -90,7 +91,8 @@ struct CacheSubscriptions {
         let isFirst = route.owner != nil && served.insert(id).inserted
         if isFirst, node.listeners.tracking.prefixCount == 0 { return [] }
         guard isInCharge, route.epoch != former?.epoch, node.listeners.tracking.generation & 1 == 1 else { return [] }
-        // With an owner, the invalidation comes from there, so that no write falls between it and the subscription.
+        // Invalidate here only if the owner is lost. A new owner sends the invalidation itself, so that no write falls
+        // between it and the subscription.
         if route.owner == nil, former?.owner != nil { node.listeners.tracking.invalidateStrongKeys(node) }
         return resubscriptions(to: [id], node)
     }
@@ -101,7 +103,8 @@ struct CacheSubscriptions {
         if generation == 0 { return [] }
         node.listeners.tracking.trimStrongKeys(node)
         guard exchange(&announcedGeneration, with: generation) != generation, generation & 1 == 0 else { return [] }
-        // No write would remove the readers of former clients any more.
+        // The last tracking client is gone. Clear the tracked keys now, because no invalidation would remove them any
+        // more.
         node.listeners.tracking.invalidateStrongKeys(node)
         return resubscriptions(to: reachable, node)
     }

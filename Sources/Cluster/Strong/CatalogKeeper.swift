@@ -21,10 +21,10 @@ public final class CatalogKeeper {
         enum Stage { case wished, pledged, open, dropped }
 
         let sinceMilliseconds: Int64
-        /// The directory's generation when the entry was first seen.
+        /// The generation of the catalog's contents when the entry was first seen.
         let generation: UInt64
         var stage = Stage.wished
-        /// The end of the backlog when it reached that stage.
+        /// The end of the backlog when the entry reached its current stage.
         var position: UInt64 = 0
         var search: PrefixSearch?
         var applicant: Applicant?
@@ -54,7 +54,8 @@ public final class CatalogKeeper {
     private var drops: [(ticket: UInt64, ids: [KeyspaceID], reply: String)] = []
     private var recoveries: [(ticket: UInt64, old: KeyspaceCatalog.Entry, new: KeyspaceID)] = []
     private var edits: [Transaction] = []
-    /// Keyspaces that the protocol has opened, and changes that wait for that, as they do right after a CREATE.
+    /// The keyspaces that the protocol has opened, and the changes that wait for their keyspace to open, as they do
+    /// right after a CREATE.
     private var routed: Set<KeyspaceID> = []
     private var changes: [(id: KeyspaceID, input: ConsensusInput, untilMilliseconds: Int64)] = []
 
@@ -152,8 +153,9 @@ public final class CatalogKeeper {
         seenGeneration = contents.generation
         nextStepMilliseconds = node.isLoading ? now + 100 : .max
         if node.isLoading { return }
-        // Decisions are made only while they can be written at once, so that none rests on an outdated catalog.
-        // A vote can arrive before its wish, and the loops stop CRDT commands only for the wish.
+        // Decide only when the result can be written at once, so that no decision rests on an outdated catalog. Skip
+        // entries without a definition: a vote can arrive before its wish, and the loops stop CRDT commands only for
+        // the wish.
         for entry in contents.catalog.entries where entry.isDropped || entry.definition != nil {
             let progress = progress[entry.id] ?? Progress(sinceMilliseconds: now, generation: contents.generation)
             self.progress[entry.id] = progress
@@ -243,8 +245,9 @@ public final class CatalogKeeper {
         edits.append(entry.isDropped ? .removeCatalogFields(entry.fieldNames) : .setCatalogFields([(heard, [])]))
     }
 
-    /// A creator that is down may have opened its wish, and decides when it returns. Once it has left the cluster, only
-    /// a member can still know of an opening, so the wish is dropped when every member has said that it knows none.
+    /// Decides whether to drop a wish that has stayed undecided. A creator that is down may have opened its wish, and
+    /// decides when it returns. Once it has left the cluster, only a member can still know of an opening, so the wish
+    /// is dropped when every member has said that it knows none.
     private func reviewOldWish(_ entry: KeyspaceCatalog.Entry, _ progress: Progress) {
         let own = node.id
         let members = node.memberNodes
@@ -288,8 +291,8 @@ public final class CatalogKeeper {
         edits.append(.setCatalogFields([(KeyspaceCatalog.Field.vote.name(of: entry.id, node: own), vote.encoded)]))
     }
 
-    /// Nil while it is undecided. Of two conflicting wishes the lower id waits and the higher is refused, so they cannot
-    /// wait for each other.
+    /// This node's vote on a wish; nil while it is undecided. Of two conflicting wishes the one with the lower id waits
+    /// and the other is refused, so they cannot wait for each other.
     private func examine(
         _ entry: KeyspaceCatalog.Entry, _ progress: Progress, _ executor: inout Executor<some PartitionLocking>,
         now: Int64

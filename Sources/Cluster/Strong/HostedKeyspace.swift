@@ -36,7 +36,8 @@ final class HostedKeyspace {
     private var hasUnstartedReads = false
     /// The monotonic time of the last order or request.
     private var activeMilliseconds: Int64 = 0
-    /// A time that the log had reached at a monotonic time, because an entry is applied after it is written.
+    /// A log time, and a monotonic time at which the log had at least reached it. It is a lower bound, because an entry
+    /// is applied after it is written.
     private var reached: (timeMilliseconds: Int64, steadyMilliseconds: Int64)?
     private var voterNodes: [UInt8] = []
     var outputs: [ConsensusInput] = []
@@ -45,7 +46,7 @@ final class HostedKeyspace {
     private static let idleTickMilliseconds: Int64 = 5000
     /// The index of names is built in slices if there are more keys.
     private static let indexedAtOnceMax = 2000
-    /// An origin repeats a stale read sooner than this.
+    /// The longest that a stale read or a parked request waits here. An origin repeats a stale read sooner than this.
     private static let parkedMillisecondsMax: Int64 = 2000
     private static let missingLibrary = CommandError.fixed(
         "TRYAGAIN The keyspace's owner has not yet received the function libraries of this node")
@@ -79,8 +80,9 @@ final class HostedKeyspace {
         max(state.timeMilliseconds, reached.map { $0.timeMilliseconds + steady - $0.steadyMilliseconds } ?? 0)
     }
 
-    /// Ignores entries that are applied late, such as the last ones of a dead owner, or the time of the election would be
-    /// missing from every TTL. `LogClock` never runs a tenth slower than the monotonic clock.
+    /// Updates `reached` from the state's time. It ignores entries that are applied late, such as the last ones of a
+    /// dead owner, or the time of the election would be missing from every TTL. `LogClock` never runs a tenth slower
+    /// than the monotonic clock.
     private func noteTimeOfState(at steady: Int64) {
         if let (time, then) = reached, state.timeMilliseconds - time < (steady - then) * 9 / 10 { return }
         reached = (state.timeMilliseconds, steady)
@@ -260,7 +262,7 @@ final class HostedKeyspace {
         report(.propose(proposal))
     }
 
-    /// Runs them before the owner's next batch, so that they wait for no later commit.
+    /// Answers the queued stale reads. They run before the owner's next batch, so that they wait for no later commit.
     private func answerStaleReads(_ steadyMilliseconds: Int64) {
         staleReads.removeAll { hasWaitedEnough($0, steadyMilliseconds) }
         if case .unreadable = role { return }

@@ -127,7 +127,7 @@ struct KeyspaceCreator {
     ) -> [Transaction] {
         nextStepMilliseconds = .max
         for definition in contents.declared {
-            // The switch of a move creates the keyspaces of its databases.
+            // Skip a database that is being migrated from Redis: the migration's switch creates its keyspaces.
             if node.cluster.source.phase(of: definition.database) == nil {
                 declare(definition, contents, now: now)
             } else {
@@ -185,7 +185,7 @@ struct KeyspaceCreator {
         var attempt = attempts[definition.name] ?? (now + rank * 500, 1000)
         if now >= attempt.nextMilliseconds, !creations.contains(where: { $0.definition.name == definition.name }) {
             begin(definition, ticket: nil, now: now)
-            // Each failed wish leaves a field in the catalog, so the pauses have no limit.
+            // The pause doubles without limit, because each failed wish leaves a field in the catalog.
             attempt = (now + attempt.pauseMilliseconds, attempt.pauseMilliseconds * (unlinkedMember == nil ? 2 : 1))
         }
         attempts[definition.name] = attempt

@@ -12,7 +12,7 @@ import Synchronization
 
 public final class KeyspaceDestination: RemoteDestination {
     private struct Slot {
-        /// Nil while it releases the watches of a client that has gone, or is free.
+        /// Nil while the slot is free, or is releasing the watches of a client that has disconnected.
         var client: RemoteClient?
         /// The pieces of the client's batch that are under way.
         var pieces: [Int] = []
@@ -36,7 +36,8 @@ public final class KeyspaceDestination: RemoteDestination {
     private var freeSlots: [Int] = []
     private var slotsByClient: [ObjectIdentifier: Int] = [:]
 
-    /// The writes of a client that sends and disconnects at once still run, as in Redis. Those that are this old do not.
+    /// A batch that is this old counts as slow, and its remaining writes do not run once its client disconnects. Those
+    /// of a client that sends and disconnects at once still run, as in Redis.
     private static let slowMilliseconds: Int64 = 1000
     private static let notStarted = CommandError.fixed("TRYAGAIN the connection was closed before the command started")
 

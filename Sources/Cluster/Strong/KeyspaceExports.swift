@@ -122,7 +122,8 @@ struct KeyspaceExports {
 }
 
 extension KeyspaceState {
-    /// Call with each entry of an export after its last slice is loaded. The head may cover a part of the first one.
+    /// Call with each entry of an export after its last slice is loaded. The loaded state may already contain a part of
+    /// the first entry.
     public func replay(exported payload: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>)
         throws(ReplayFailure)
     {

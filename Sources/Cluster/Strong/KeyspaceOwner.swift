@@ -55,7 +55,7 @@ final class KeyspaceOwner {
     private var rows = ByteBuffer()
     private var answers: [(id: RequestID, outcome: [UInt8], details: RunDetails)] = []
 
-    /// While keys keep expiring, reads cause one entry in this time.
+    /// While keys keep expiring, reads cause at most one log entry in this interval.
     private static let readTimeMillisecondsMax: Int64 = 10
     private static let batchBytesMax = 4 << 20
 
@@ -96,7 +96,8 @@ final class KeyspaceOwner {
 
     var timeMilliseconds: Int64 { clock.timeMilliseconds }
 
-    /// How long an owner without requests needs no entry.
+    /// The time until an idle owner must append a log entry; 0 if one is due. Expiry and the timeouts of blocked
+    /// commands advance only through entries.
     var restMilliseconds: Int64 {
         timedWaiters.removeAll(where: \.isClaimed)
         if state.isClosed || state.conversion.phase == .returned { return .max }
@@ -107,7 +108,8 @@ final class KeyspaceOwner {
         return isDue ? 0 : max(state.partition.pointee.nextExpiryMilliseconds, timeMilliseconds) - timeMilliseconds
     }
 
-    /// Reads need an entry only to pass a deadline: no later owner may see a key that they have found expired.
+    /// Starts a batch, and decides whether it needs a log entry. Reads need one only when the time passes a key's
+    /// expiry, so that no later owner sees a key that they have found expired.
     func beginBatch(mayWrite: Bool) {
         let now = clock.timeMilliseconds
         let expires = state.partition.pointee.nextExpiryMilliseconds <= now && !faults.contains(.expiresWithoutEntry)
@@ -255,7 +257,7 @@ final class KeyspaceOwner {
     {
         if request.intent == .close {
             let entry = runner.node.cluster.keyspaces.contents.catalog[request.keyspace]
-            // The hidden CRDT keys would reappear.
+            // Refuse the drop until all members have finished the conversion, or the hidden CRDT keys would reappear.
             if state.conversion.isUnderWay
                 || runner.node.memberNodes.contains(where: { entry?.isFinished(by: $0) == false })
             {
@@ -310,7 +312,8 @@ final class KeyspaceOwner {
         return Outcome.blocked(timeoutMilliseconds: waiter.timeoutMilliseconds, body: body.array).encoded
     }
 
-    /// A served waiter's row is in the same entry as the frame that served it.
+    /// Collects the replies of the blocked commands that were served. Each one's row goes into the same entry as the
+    /// frame that served it.
     private func collectServed() {
         if runner.executor.served.isEmpty { return }
         for (waiter, reply) in exchange(&runner.executor.served, with: []) {

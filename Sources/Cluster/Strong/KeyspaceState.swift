@@ -69,7 +69,8 @@ public final class KeyspaceState {
         partition.deallocate()
     }
 
-    /// Otherwise the CRDT keys under its prefix count.
+    /// Whether the keyspace has the authoritative copy of its keys. Otherwise the CRDT keys under its prefix are
+    /// authoritative.
     public var holdsKeys: Bool { conversion.holdsKeys }
 
     var keyCount: Int { partition.pointee.count(database: definition.database) }
@@ -231,13 +232,13 @@ public final class KeyspaceState {
     /// One slice of background work, which writes no frame. Returns whether more is ready.
     func maintain(_ context: UnsafeMutablePointer<ExecutionContext>, sweeps: Bool) -> Bool {
         let bucketsMax = 1024
-        // Until the sweep has passed a deadline, every read needs an entry.
+        // Never pause the sweep: until it has removed the expired keys, every read needs a log entry.
         partition.pointee.endSweepPause()
         let hasExpired = sweeps && partition.pointee.sweepExpired(bucketsMax: bucketsMax, &context.pointee)
         partition.pointee.settleWhatIsStable(&context.pointee)
         let moves = partition.pointee.moveTables(bucketsMax: bucketsMax)
         let frees = partition.pointee.freeAbandoned(bucketsMax: bucketsMax)
-        // Indexing may find that a key has expired, as the sweep does.
+        // Index only while the sweep is allowed, because indexing can also find that a key has expired.
         let indexes = sweeps && maintainIndexes(context, bucketsMax: bucketsMax)
         let compacts = partition.pointee.compact(stepsMax: bucketsMax)
         node?.memory.reportArena(partition)

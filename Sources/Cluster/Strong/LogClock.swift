@@ -17,7 +17,8 @@ public struct PeerClocks: Sendable {
 
     private var earliest: [Int64] = []
     private var latest: [Int64] = []
-    /// Oldest first: those of the time of a confirmation, and for each number of peers the last one before it.
+    /// The readings of the last `confirmationMilliseconds`, and the last earlier one for each number of peers; oldest
+    /// first.
     private var readings: [Reading] = []
     private var quorum = 1
 
@@ -91,7 +92,8 @@ struct LogClock {
     private var steeredMilliseconds: Int64
     private var steppedMilliseconds: Int64
 
-    /// A larger error shows that a clock was set. A smaller one is corrected by at most a twentieth of the elapsed time.
+    /// An error above this shows that a clock was set. A smaller one is corrected by at most a twentieth of the elapsed
+    /// time.
     static let stepMilliseconds: Int64 = 1000
     private static let steeringDivisor: Int64 = 20
     /// A single clock that has been ahead for this long is believed, as after a suspension of its machine.
@@ -118,7 +120,7 @@ struct LogClock {
         timeMilliseconds += elapsed
         guard let peers else { return }
         let median = peers.medianUnixMilliseconds(at: now)
-        // Between two clocks that disagree, the log's own time decides.
+        // If the two middle clocks disagree, aim for the time between them that is nearest to the log's own.
         let isAgreed = median.upperBound - median.lowerBound < Self.stepMilliseconds
         let error = median.nearest(to: isAgreed ? now.unixMilliseconds : unixMilliseconds) - unixMilliseconds
         if abs(error) > Self.stepMilliseconds {

@@ -11,7 +11,8 @@ import Synchronization
 
 public final class RequestExecutor {
     enum Result {
-        /// `kept` is the answer to a retry, if that needs less: it ends with the last item that may have written.
+        /// `kept`, if set, is the shorter outcome that is stored for a retry: it ends with the last item that may have
+        /// written.
         case finished(Outcome, kept: Outcome? = nil)
         case blocked(Waiter)
     }
@@ -24,7 +25,8 @@ public final class RequestExecutor {
     public var clocks = PeerClocks()
     /// This node's wall clock differs from that of the keyspace in use.
     var distrustsClock = false
-    /// A voter of the keyspace in use that has no memory for more of it. It could not refuse a committed entry.
+    /// A voter of the current keyspace whose memory is full; nil if there is none. Writes are refused here, because
+    /// that voter could not refuse a committed entry.
     var fullVoter: UInt8?
     private let client: ScratchClient
     private var body = BodyReader()
@@ -35,7 +37,8 @@ public final class RequestExecutor {
     private var state: KeyspaceState?
     private let sliceTicks: UInt64
 
-    /// A few kilobytes of commands can ask for gigabytes, from a client that reads none of them.
+    /// A request is split once its replies reach this size. A few kilobytes of commands can ask for gigabytes, from a
+    /// client that reads none of them.
     private static var splitBytes: Int { workLimit(4 << 20, small: 8) }
     /// The replies of reads before a write are logged with it. Beyond this, the write begins a new request.
     private static let keptReadBytesMax = 32 << 10
@@ -69,7 +72,7 @@ public final class RequestExecutor {
         return result
     }
 
-    /// Another thread may use the keyspace next.
+    /// Detaches the executor from the current keyspace, which another thread may use next.
     func leave() {
         invariant(frames.bytes.isEmpty, "frames of a keyspace are in no entry")
         executor.partitions = node.partitions
@@ -81,7 +84,8 @@ public final class RequestExecutor {
 
     var ticks: UInt64 { executor.locking.ticks() }
 
-    /// A request and a batch end after a slice, so that the replies leave and the rest can be cancelled.
+    /// Whether the time slice is over. A request and a batch end then, so that their replies are sent and the rest can
+    /// be cancelled.
     func hasUsedSlice(sinceTicks start: UInt64) -> Bool { ticks &- start > sliceTicks }
 
     /// Whether one of its commands, outside scripts, needs the index of names.
@@ -271,7 +275,7 @@ public final class RequestExecutor {
         // The watch belongs to the request slot, and outlives this session.
         session.pointee.watchedPartitions = PartitionSet()
         if case .runGuarded = step { endWatch(&run, &watch) }
-        // Indexing may find that a key has expired, as the sweep does.
+        // Index only while the sweep is allowed, because indexing can also find that a key has expired.
         if run.mayWrite, node.memory.sweepsExpired.load(ordering: .relaxed) { executor.indexWrittenKeys() }
         serveChangedKeys()
     }
@@ -295,7 +299,8 @@ public final class RequestExecutor {
         case .host(.exportKeyspace(let id, let piece)): export(piece: piece, of: id)
         case .none, .exec, .watch, .unwatch, .rollBack: break
         case .host, .hostList, .handOver, .awaitTokens, .close:
-            // These need an event loop. A part of a reply would be taken for the reply of the next command.
+            // These commands need an event loop, so refuse them. Discard any partial reply, which would be read as the
+            // reply of the next command.
             reply.pointee.removeAll(release: ReplyWriter.release)
             executor.refuse(.unsupportedElsewhere, reply)
         }

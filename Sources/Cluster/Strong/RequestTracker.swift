@@ -25,7 +25,8 @@ final class RequestTracker {
         var giveUpMilliseconds: Int64?
         /// The next repetition of a stale read.
         var repeatMilliseconds = Int64.max
-        /// When to ask the owner whether the request's script is still running, and its last answer.
+        /// When to ask the owner whether the request's script is still running, and the kind of script that the owner
+        /// last reported as busy.
         var probeMilliseconds = Int64.max
         var overdueScript: ScriptKind?
         var startUnixMilliseconds: Int64 = 0
@@ -49,7 +50,8 @@ final class RequestTracker {
     private var pending: [Pending?] = []
     private var nextNumber: UInt64
 
-    /// A voter that is not the owner announces no change of route when it drops a read.
+    /// The interval at which a stale read is repeated, because a voter that is not the owner announces no change of
+    /// route when it drops a read.
     private static let staleReadRepeatMilliseconds: Int64 = 500
     /// Bounds the work of `tick`, which visits all requests.
     private static let tickMillisecondsMin: Int64 = 5
@@ -226,7 +228,7 @@ final class RequestTracker {
         var next = Int64.max
         for case let pending? in pending {
             if now >= (pending.giveUpMilliseconds ?? .max) {
-                // It may be queued behind a slow script, and nobody waits for it any more.
+                // Withdraw the request: it may be queued behind a slow script, and no client waits for it any more.
                 if pending.sendCount > 0, pending.request.intent == .run { sendOnce(.withdraw, about: pending) }
                 finish(pending, .unanswered(sent: pending.sendCount > 0 ? pending.request : nil))
                 continue

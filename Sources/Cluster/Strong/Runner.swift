@@ -30,14 +30,15 @@ public final class Runner {
         return exchange(&outputs, with: [])
     }
 
-    /// Requests are only queued, so that all which have arrived form one batch in the next `step`. After a failure a
-    /// committed entry or a snapshot does not continue the state, and the voter has to stop.
+    /// Handles an event of the protocol. Requests are only queued, so that all which have arrived form one batch in the
+    /// next `step`. Throws if a committed entry or a snapshot does not continue the state; the voter then has to stop.
     public func handle(_ event: ConsensusEvent, _ now: Moment, with executor: RequestExecutor) throws(ReplayFailure) {
         hosted?.runner = executor
         switch event {
         case .runner(_, .close): replaceCopy(by: nil)
         case .runner(_, .reset):
-            // The catalog forgets the definition of a keyspace whose `close` is already on its way.
+            // Fall back to a placeholder: the catalog may have forgotten the definition of a keyspace whose `close` is
+            // already on its way.
             let definition =
                 state?.definition ?? executor.node.cluster.keyspaces.contents.catalog[id]?.definition
                 ?? KeyspaceDefinition(name: "dropped", database: 0, prefix: [])

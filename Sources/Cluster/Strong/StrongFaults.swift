@@ -51,7 +51,7 @@ public struct StrongFaults: OptionSet, Sendable {
     public static let ignoresJoiners = StrongFaults(rawValue: 1 << 26)
     /// The freeze holds only writes.
     public static let readsWhileFrozen = StrongFaults(rawValue: 1 << 27)
-    /// A member takes the copies of a release for leftovers, and deletes them.
+    /// A member mistakes the copies of a release for leftovers, and deletes them.
     public static let cleansUpDuringRelease = StrongFaults(rawValue: 1 << 28)
     /// A conversion goes on without a copier that has left the cluster.
     public static let forgetsCopiers = StrongFaults(rawValue: 1 << 29)

@@ -123,7 +123,7 @@ struct RunDetails {
 struct StrongReply {
     let requestSlot: RequestSlot
     let number: UInt64
-    /// The entries and the keys in the state that the request left.
+    /// The number of log entries and of keys in the state after the request.
     let index: Int
     let keyCount: Int
     let outcome: Outcome

@@ -45,13 +45,14 @@ struct StrongRequest {
         case release
         /// Commit the keyspace's last entry.
         case close
-        /// For a loop of the owner's node, since its runner is busy with the script.
+        /// SCRIPT KILL and FUNCTION KILL. A loop of the owner's node handles them, since the runner is busy with the
+        /// script.
         case killScript, killFunction
-        /// For that loop too: answer `busy` if a long script is running.
+        /// Answer `busy` if a long script is running. A loop of the owner's node handles this too.
         case probeScript
         /// Do nothing but note `trackingGeneration`.
         case subscribe
-        /// The same without a request slot or a reply, from a node that may have missed invalidations.
+        /// Like `subscribe`, but without a request slot or a reply, from a node that may have missed invalidations.
         case resubscribe
         /// The outcome of the request with this number has arrived. There is no reply.
         case acknowledge
@@ -65,7 +66,7 @@ struct StrongRequest {
 
     var keyspace: KeyspaceID
     var requestSlot: RequestSlot
-    /// Rises within a request slot, also across restarts. A retry has the same.
+    /// The request's number. It rises within a request slot, also across restarts, and a retry keeps it.
     var number: UInt64 = 0
     var intent = Intent.run
     var mayWrite = false

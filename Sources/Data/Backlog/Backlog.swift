@@ -78,7 +78,8 @@ public final class Backlog: @unchecked Sendable {
         log?.begin(at: start, capacity: capacity)
     }
 
-    /// The level that this node writes, which its disk already records. A build with one level never loads it.
+    /// The format level that this node writes, which its disk already records. A build that knows only one level skips
+    /// the atomic load.
     public var formatLevel: FormatLevel {
         @inline(__always) get {
             FormatLevel.newest == .base ? .base : FormatLevel(rawValue: level.load(ordering: .relaxed)) ?? .base

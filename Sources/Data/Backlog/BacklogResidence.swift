@@ -1,16 +1,16 @@
 /// Makes the backlog's resident memory follow the rate of writes.
 ///
-/// The entries of the last steps always stay. A ring that turns faster than that keeps all its pages, so the heaviest loads
-/// pay for no page faults.
+/// The entries written during the last few calls of `step` always stay in memory. A ring that wraps around faster than
+/// that keeps all its pages, so the heaviest loads pay for no page faults.
 
 public struct BacklogResidence {
     /// The backlog's end at the last steps, oldest first.
     private var ends: [UInt64] = []
 
     private static let keptSteps = 4
-    /// Enough for a peer whose link has broken for a moment.
+    /// At least this much of the newest entries stays in memory: enough for a peer whose link has broken for a moment.
     private static let keptBytesMin: UInt64 = 1 << 20
-    /// The pages ahead stay resident if the writes stop.
+    /// The limit on memory that is populated ahead of the writes, because those pages stay resident if the writes stop.
     private static let aheadBytesMax = 4 << 20
 
     public init() {}

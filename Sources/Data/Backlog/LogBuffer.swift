@@ -87,7 +87,7 @@ public final class LogBuffer: Sendable {
     /// this, so it never lowers the position.
     public func withhold(upTo position: UInt64) { withheld.max(position, ordering: .relaxed) }
 
-    /// Nil once that position is durable.
+    /// The position given to `withhold`; nil once it is durable.
     public var withheldPosition: UInt64? {
         let position = withheld.load(ordering: .relaxed)
         return position > durablePosition ? position : nil
@@ -126,7 +126,8 @@ public final class LogBuffer: Sendable {
         waitLong(upTo: end)
     }
 
-    /// The last resort: commands are already throttled when the ring is half full.
+    /// Spins until the log has made room in the ring. This is the last resort: commands are already throttled when the
+    /// ring is half full.
     @inline(never)
     private func waitLong(upTo end: UInt64) {
         while end &- consumedPosition.load(ordering: .acquiring) > capacityBytes.load(ordering: .relaxed) {

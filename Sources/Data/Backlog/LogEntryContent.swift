@@ -35,7 +35,7 @@ public struct LogStateFlags: OptionSet, Sendable {
 
     /// The state replaces the partition's contents.
     public static let replaces = LogStateFlags(rawValue: 1)
-    /// The sender's record of this replica's own writes was adopted.
+    /// The state came while this node was recovering, so the writes of its own replica in it were adopted too.
     public static let adoptsOwnWrites = LogStateFlags(rawValue: 2)
 }
 

@@ -22,7 +22,8 @@ public struct BackupCatalog {
                 backups.append(index)
                 continue
             }
-            // The second shipment follows the first index, so it is looked for before the index is read again.
+            // If the index is missing, look for shipment 2, which is written only after the index, and only then read
+            // the index again.
             var contents = id.hasSuffix(unfinishedSuffix) ? nil : try store.read("index/\(id)", 0..<32 << 20)
             if contents == nil {
                 guard try store.read("log/\(id)/2", 0..<1) != nil else {
@@ -91,7 +92,8 @@ public struct BackupCatalog {
         try store.listOwn("log/\(id)") { UInt($0)?.description == $0 }
     }
 
-    /// Lists the objects of these backups, and shortens those that lack one.
+    /// Lists the objects of the selected backups. A backup that lacks an object is noted as damaged, and ends before
+    /// that object.
     public mutating func findMissingObjects(where isSelected: (BackupIndex) -> Bool) throws {
         let fulls = Set(try store.listOwn("full", where: BackupIndex.isID))
         for backup in backups where !backup.isExpired && isSelected(backup) {
@@ -156,7 +158,8 @@ public struct BackupCatalog {
         return listed
     }
 
-    /// Earlier checkpoints are ordered by a number. Those of the full backup have their snapshot's, which is lower.
+    /// Added to the numbers in the names of shipped checkpoints, so that they sort after those of the full backup,
+    /// which carry their snapshot's lower number.
     private static let firstShippedCheckpoint = 1 << 40
 
     // MARK: Deleting
@@ -175,7 +178,7 @@ public struct BackupCatalog {
         return ids
     }
 
-    /// Marks the backup, and returns its objects in the order in which to delete them.
+    /// Marks the backup as expired, and returns its objects in the order in which to delete them.
     public func beginDeletion(of id: String) throws -> [String] {
         if var backup = backups.first(where: { $0.id == id }), !backup.isExpired {
             backup.isExpired = true

@@ -44,7 +44,8 @@ public struct BackupClock {
             largestErrorMilliseconds, step, shift, abs(own - next), (peers.max() ?? next) - next)
     }
 
-    /// For the period since the last call. The values change only when they must, because each change lengthens the index.
+    /// The clock's lead and uncertainty in the period since the last call. The values change only when they must,
+    /// because each change lengthens the backup's index.
     public mutating func takeReading() -> (clockLeadMilliseconds: Int64, uncertaintyMilliseconds: Int64) {
         let clockLead = ownLead - (lead ?? ownLead)
         let error = largestErrorMilliseconds
@@ -70,7 +71,7 @@ public struct BatchClock {
     /// From the start of the scope to the end of the log.
     private let unixMilliseconds: Range<Int64>
 
-    /// The log ends with the object that was listed at `listed`.
+    /// `listed` is the time at which the files of the log's last object were listed.
     public init(of backup: BackupIndex, at time: Int64, listedUnixMilliseconds listed: Int64) {
         let scopes = backup.scopes.prefix { $0.afterUnixMilliseconds < time }
         leadMilliseconds = scopes.last?.scope.clockLeadMilliseconds ?? 0
@@ -80,7 +81,7 @@ public struct BatchClock {
         unixMilliseconds = start - margin..<max(min(listed, .max - margin), start) + margin
     }
 
-    /// The lead that the clock had when it showed this time.
+    /// How far the node's clock was ahead of the time of the backups when it showed the time `shown`.
     public func leadMilliseconds(showing shown: Int64) -> Int64 {
         unixMilliseconds.contains(shown &- leadMilliseconds) ? leadMilliseconds : formerLeadMilliseconds
     }

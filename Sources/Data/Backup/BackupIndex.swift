@@ -13,7 +13,7 @@ import A2OS
 /// A node's partitions, keyspaces, members and clock offset during a period.
 public struct BackupScope: Equatable, Sendable {
     public var partitions = PartitionSet()
-    /// Those of `partitions` that it may have held for only a part of the period.
+    /// The subset of `partitions` that the node may have held for only a part of the period.
     public var movingPartitions = PartitionSet()
     public var heldKeyspaces: [String] = []
     public var allKeyspaces: [String] = []
@@ -22,10 +22,10 @@ public struct BackupScope: Equatable, Sendable {
     public var endedKeyspaces: [String] = []
     /// Empty if the node did not count as a member itself.
     public var members: [UInt8] = []
-    /// The members to which it had no link.
+    /// The members to which the node had no link.
     public var silentMembers: [UInt8] = []
     public var formerMembers: [UInt8] = []
-    /// The lead of the clock that dates the node's log.
+    /// How far the node's own clock, which dates its log, was ahead of the time of the backups (`BackupClock`).
     public var clockLeadMilliseconds: Int64 = 0
     public var uncertaintyMilliseconds: Int64 = 0
 
@@ -47,7 +47,7 @@ public struct BackupScope: Equatable, Sendable {
     }
 }
 
-/// A backup, and the most shipments that its node can have sent of it.
+/// A backup's id, and an upper bound on the number of shipments that its node has sent for it.
 public struct BackupPosition: Equatable, Sendable {
     public let id: String
     public let shipmentCount: Int
@@ -89,16 +89,17 @@ public struct BackupIndex: Sendable {
     public var keyID = ""
     /// The key of the node, if it has one.
     public var signer: PublicKey?
-    /// The ids of the node keys that the node knew, and when it learned that one was revoked.
+    /// The ids of the node keys that the node knew. `revokedKeys` has the time at which it learned of each revocation.
     public var knownKeys: [String] = []
     public var revokedKeys: [String: Int64] = [:]
-    /// The writes that the node skips. Earlier backups contain them too, and cannot know that.
+    /// The writes that the node skips. Earlier backups contain these writes too, but do not list them as skipped.
     public var skippedWrites: [Culprit] = []
     /// Retention has begun to delete its objects.
     public var isExpired = false
-    /// Each applies after its time. Ascending.
+    /// The scopes in ascending order of time. Each applies from its time until the next one's.
     public var scopes: [(afterUnixMilliseconds: Int64, scope: BackupScope)] = []
-    /// The ends of some shipments, so that a reader without the key knows what is left if a later one is missing.
+    /// The end times of some shipments. If a shipment is missing, they tell a reader without the decryption key how far
+    /// the backup can still be restored.
     var milestones: [(number: Int, untilUnixMilliseconds: Int64)] = []
     /// See `LiveDirectory.keyspaceSnapshots`.
     var keyspaceSnapshots: [String: UInt64] = [:]
@@ -117,7 +118,7 @@ public struct BackupIndex: Sendable {
         untilUnixMilliseconds = fromUnixMilliseconds
     }
 
-    /// The backup covers the times after this one.
+    /// The backup covers the times after this instant.
     public var startUnixMilliseconds: Int64 { scopes.first?.afterUnixMilliseconds ?? fromUnixMilliseconds }
 
     /// Whether a node could have given this id.
@@ -147,7 +148,8 @@ public struct BackupIndex: Sendable {
         return scope?.members.isEmpty == false ? scope : nil
     }
 
-    /// Whether the directory of `successor` had sent all of this backup. Otherwise it is an older copy.
+    /// Whether `successor`, the position that a later backup records for its predecessor, includes all shipments of
+    /// this backup. If it names fewer, the later backup came from an older copy of the data directory.
     public func precedes(_ successor: BackupPosition?) -> Bool {
         successor.map { $0.id == id && $0.shipmentCount >= shipmentCount } ?? false
     }
@@ -163,7 +165,8 @@ public struct BackupIndex: Sendable {
         return true
     }
 
-    /// With any key given, an unencrypted backup is refused, because anyone could have put it into the store.
+    /// The key that decrypts this backup; nil if it is not encrypted. If any key is given, an unencrypted backup is
+    /// refused, because anyone could have put it into the store.
     func key(among keys: [KeyPair]) throws -> KeyPair? {
         if keyID.isEmpty, keys.isEmpty { return nil }
         if keyID.isEmpty {
@@ -190,7 +193,7 @@ extension BackupIndex {
     }
 
     func write(to store: any ObjectStore, keys: BackupKeys) throws {
-        // The format has the scopes from before `from` in a field of their own.
+        // The format stores the scopes that begin before `fromUnixMilliseconds` in a separate field.
         let earlier = scopes.prefix { $0.afterUnixMilliseconds < fromUnixMilliseconds }
         let json: JSONValue = [
             "version": .integer(Self.version), "cluster-id": .text(clusterID), "node": .integer(Int64(node)),
@@ -261,13 +264,13 @@ extension BackupIndex {
     }
 }
 
-/// For a text that tools and logs show.
+/// Reads a string without line breaks and with control characters escaped, because tools and logs show it.
 private func printable(_ value: JSONValue?) -> String {
     let line = (value?.string ?? "").utf8.filter { $0 != 0x0A && $0 != 0x0D }
     return String(decoding: ControlCharacters.escaped(line), as: UTF8.self)
 }
 
-/// Small enough that sums of many cannot overflow.
+/// Reads an integer, clamped so that sums of many cannot overflow.
 private func figure(_ value: JSONValue?, atLeast lowest: Int64 = 0) -> Int64 {
     min(max(value?.int64 ?? 0, lowest), 1 << 44)
 }

@@ -26,7 +26,7 @@ struct ObjectTimes {
     let until: Int64
 }
 
-/// The node's signature of a digest of the object, or without a node key the digest twice.
+/// The node's signature of the object's digest. A node without a key writes the digest twice instead.
 private struct ObjectSeal {
     private var digest: [UInt8]
 
@@ -69,7 +69,7 @@ final class ObjectEncoder {
     private(set) var byteCount = 0
     private let directory: LiveDirectory
     private var files: ArraySlice<LiveDirectory.File>
-    /// Of the first file.
+    /// The bytes of `files.first` that have been encoded.
     private var doneBytes = 0
     /// Nil once the end has been encoded.
     private var times: ObjectTimes?
@@ -167,8 +167,8 @@ final class ObjectDecoder {
         .damaged("the object \(name) is damaged before byte \(fetchedBytes - input.count + 1)")
     }
 
-    /// The parts count only once this has returned, because the seal at the end covers them. Hashing each block for its
-    /// checksum as well would take a sixth of a restore.
+    /// Passes the parts of the object's files to `body`. They can be trusted only once this call has returned, because
+    /// the seal at the end covers them. Verifying each block's checksum as well would take a sixth of a restore's time.
     func read(key: KeyPair?, _ body: (_ path: String, _ offset: Int, ByteView) throws -> Void) throws -> ObjectTimes {
         let header = try takeHeader()
         let cipher = key?.cipher(context: name, header: header)

@@ -7,28 +7,29 @@
 import A2Base
 
 public struct RestorePoint {
-    /// A member whose later writes are restored only if they had reached another node.
+    /// A member whose backup does not cover the restore time. Its later writes are restored only if they had reached
+    /// another node.
     public struct Lack: Equatable {
         public let node: UInt8
         public let nodeName: String
-        /// The end of its backup; nil if it has none before that time.
+        /// The end of the member's backup; nil if it has no backup before the restore time.
         public let afterUnixMilliseconds: Int64?
-        /// Its peers heard it, so only its backups have failed.
+        /// The member's peers were still linked to it, so only its backups have failed.
         public var wasRunning = false
     }
 
     public let unixMilliseconds: Int64
-    /// At most one backup of each member. Those of `lacks` end earlier.
+    /// At most one backup of each member. The backups of the members in `lacks` end before the restore time.
     public let sources: [BackupIndex]
     public let lacks: [Lack]
 
-    /// How long after the time another node may have logged a write of a lacking member.
+    /// How long after the restore time another node may have logged a write of a member in `lacks`.
     private static let lateWritesMilliseconds: Int64 = 60_000
 
     /// The shipments are needed up to this time.
     public var horizonUnixMilliseconds: Int64 { unixMilliseconds + (lacks.isEmpty ? 0 : Self.lateWritesMilliseconds) }
 
-    /// How far the clocks have differed or jumped in the part of the logs in which the time is looked for.
+    /// The most that the clocks have differed or jumped in the part of the logs that is searched for the restore time.
     public var uncertaintyMilliseconds: Int64 {
         sources.flatMap { source in
             let first = source.scopes.lastIndex { $0.afterUnixMilliseconds < unixMilliseconds } ?? 0
@@ -91,7 +92,8 @@ public struct BackupTimeline {
         }
     }
 
-    /// A process that starts with its clock behind dates its backup too early, but it has not begun before its predecessor.
+    /// The start of a backup, corrected to be no earlier than that of its predecessor: a process that starts with its
+    /// clock behind dates its backup too early.
     private func startUnixMilliseconds(of backup: BackupIndex) -> Int64 {
         guard let earliest = backups.first(where: { $0.precedes(backup.predecessor) })?.fromUnixMilliseconds,
             earliest <= backup.untilUnixMilliseconds
@@ -117,7 +119,7 @@ public struct BackupTimeline {
         guard forks.allSatisfy({ time <= $0.later.fromUnixMilliseconds }) else { return nil }
         var covering: [UInt8: (backup: BackupIndex, scope: BackupScope)] = [:]
         for backup in backups { if let scope = backup.scope(at: time) { covering[backup.node] = (backup, scope) } }
-        // An expelled node that is cut off does not know that.
+        // Any node's word that a member has left counts, because an expelled node that is cut off does not know of it.
         let former = Set(covering.values.flatMap(\.scope.formerMembers))
         let scopes = covering.filter { !former.contains($0.key) }.map(\.value.scope)
         var sources: [BackupIndex] = []
@@ -127,7 +129,7 @@ public struct BackupTimeline {
             let source = covering[node]?.backup ?? own.last { $0.untilUnixMilliseconds < time }
             if let source { sources.append(source) }
             if covering[node] != nil { continue }
-            // The shipment of a running node is about to arrive.
+            // If the node was running, its shipment is probably about to arrive, so the time is not restorable yet.
             guard
                 omissions.contains(where: { $0.node == node && $0.unixMilliseconds ~= time })
                     || scopes.contains(where: { $0.silentMembers.contains(node) })
@@ -166,7 +168,7 @@ public struct BackupTimeline {
         return end - start > 2 * (backups.map(\.intervalMilliseconds).max() ?? 0) + 2000
     }
 
-    /// The times after which something changes, ascending.
+    /// The times at which a backup or a scope begins or ends, in ascending order.
     private var boundaries: [Int64] {
         Set(
             backups.flatMap {
@@ -176,14 +178,15 @@ public struct BackupTimeline {
         .sorted()
     }
 
-    /// An earlier backup of a node may have later times, if its clock was wrong then. Those do not count here.
+    /// The latest restorable point. It ignores times after the end of the nodes' last backups, which an earlier backup
+    /// can have if the clock was wrong then.
     public var latest: RestorePoint? {
         let ends = Dictionary(backups.map { ($0.node, $0.untilUnixMilliseconds) }) { $1 }
         let end = ends.values.max() ?? 0
         return boundaries.reversed().lazy.filter { $0 <= end }.compactMap(point).first
     }
 
-    /// Ascending. A period ends where its lacks change.
+    /// The restorable periods in ascending order. A period also ends where its lacking members change.
     public var periods: [Period] {
         let times = boundaries
         var periods: [Period] = []
@@ -200,8 +203,8 @@ public struct BackupTimeline {
 
     // MARK: Retention
 
-    /// The time since which the backups of the node prove that it has run for so long; nil if they do not. No wall clock
-    /// can make a backup seem older than that.
+    /// The Unix time after which the node's backups record `milliseconds` of monotonic running time; nil if they record
+    /// less. Retention deletes only before this time, so a jump of the wall clock cannot expire backups early.
     public func time(runningFor milliseconds: Int64, on node: UInt8) -> Int64? {
         var rest = milliseconds
         for backup in backups.reversed() where backup.node == node {

@@ -6,7 +6,7 @@ import A2Base
 
 struct BackupTrust {
     private let backups: [BackupIndex]
-    /// By the id of a signer.
+    /// The ids of the node keys that each signer knew, by the signer's id.
     private var knownKeys: [String: Set<String>] = [:]
     private var revocations: [(key: String, revoker: String, unixMilliseconds: Int64)] = []
 
@@ -16,7 +16,8 @@ struct BackupTrust {
             if let signer = backup.signerID { knownKeys[signer, default: [signer]].formUnion(backup.knownKeys) }
         }
         for backup in backups.sorted(by: { $0.sequence < $1.sequence }) {
-            // Otherwise a stranger could revoke all members.
+            // A revocation counts only if the revoked node knew the revoker's key. Otherwise a stranger could revoke
+            // all members.
             for (key, time) in backup.revokedKeys {
                 guard let revoker = backup.signerID, knownKeys[key]?.contains(revoker) == true else { continue }
                 if revocations.contains(where: { $0.key == key && $0.revoker == revoker && $0.unixMilliseconds <= time }
@@ -28,7 +29,7 @@ struct BackupTrust {
         }
     }
 
-    /// A removed machine may continue to send.
+    /// The backups, each cut off when its signer's key was revoked, because a removed machine may continue to send.
     var backupsUntilRevoked: [BackupIndex] {
         backups.map { backup in
             var backup = backup
@@ -49,7 +50,7 @@ struct BackupTrust {
         return circle
     }
 
-    /// Why one of these may be forged; nil if none is.
+    /// The reason why one of `sources` may be forged; nil if all are trusted.
     func objection(to sources: [BackupIndex]) -> String? {
         let witnesses = knownKeys.keys.sorted().filter { key in !revocations.contains { $0.key == key } }
         let circles = witnesses.map(circle)
@@ -84,7 +85,8 @@ extension BackupTimeline {
     /// Why a source of the point may be forged; nil if none is.
     public func objection(to point: RestorePoint) -> String? { trust.objection(to: point.sources) }
 
-    /// Those of all nodes. A forged index must not make a restore leave out writes.
+    /// The skipped writes of all nodes, from trusted backups only: a forged index must not make a restore leave out
+    /// writes.
     public func skippedWrites(keys: [KeyPair]) -> [Culprit] {
         backups.filter { !$0.skippedWrites.isEmpty && $0.isAuthentic(by: keys) && trust.objection(to: [$0]) == nil }
             .flatMap(\.skippedWrites)

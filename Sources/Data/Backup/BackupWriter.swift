@@ -7,7 +7,7 @@ import A2Storage
 public struct BackupWriter {
     private struct Shipment {
         let files: [LiveDirectory.File]
-        /// After the listing of `files`.
+        /// The state of the data directory after `files` were listed.
         let directory: LiveDirectory
         let times: ObjectTimes
         let scope: BackupScope
@@ -18,10 +18,11 @@ public struct BackupWriter {
     private var directory: LiveDirectory
     private let store: any ObjectStore
     private let keys: BackupKeys
-    /// At the end of the previous shipment.
+    /// The scope that was observed at the end of the previous shipment.
     private var observed: BackupScope
     private var lastShipmentMilliseconds: Int64?
-    /// The store may still complete an upload that has failed, so the next attempt must have the same contents.
+    /// The shipment whose upload has failed. The store may still complete it, so the next attempt must have the same
+    /// contents.
     private var unconfirmed: Shipment?
     public private(set) var hasStoredIndex = false
 

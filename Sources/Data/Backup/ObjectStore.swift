@@ -24,7 +24,8 @@ public protocol ObjectStore {
     func write(_ name: String, next: () throws -> [UInt8]?) throws
     /// Fewer bytes at the end of the object, and nil if it does not exist.
     func read(_ name: String, _ range: Range<Int>) throws -> [UInt8]?
-    /// The names within a folder that has no other folders. Anyone may have chosen them; see `listOwn`.
+    /// The names in a folder that has no subfolders. They are untrusted, since anyone may have stored them; see
+    /// `listOwn`.
     func list(_ folder: String) throws -> [String]
     /// Succeeds if the object does not exist.
     func remove(_ name: String) throws
@@ -36,8 +37,8 @@ extension ObjectStore {
         try write(name) { rest.take() }
     }
 
-    /// Only the names that a2 gives, also those of unfinished uploads. Any other may be a path, or part of a URL, that
-    /// leads out of the store.
+    /// Lists only the names that a2 itself gives, including those of unfinished uploads. Any other name may be a path,
+    /// or part of a URL, that leads out of the store.
     func listOwn(_ folder: String, where isOwn: (String) -> Bool) throws -> [String] {
         try list(folder).filter {
             isOwn($0.hasSuffix(unfinishedSuffix) ? String($0.dropLast(unfinishedSuffix.count)) : $0)
@@ -109,7 +110,7 @@ private struct DirectoryStore: ObjectStore {
         return (path, last)
     }
 
-    /// Fails if the whole store is away.
+    /// Opens a folder below the root; nil if it does not exist. Throws if the root itself is missing.
     private func open(_ path: [String]) throws -> OpenDirectory? {
         var folder: OpenDirectory? = try OpenDirectory(root)
         for step in path { folder = try folder?.folder(step) }

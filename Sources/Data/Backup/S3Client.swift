@@ -1,4 +1,4 @@
-/// Signed requests to one bucket, which are repeated after a passing failure.
+/// Sends signed requests to one bucket, and retries them after a transient failure.
 import A2Base
 import A2OS
 

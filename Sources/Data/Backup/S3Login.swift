@@ -28,7 +28,8 @@ final class S3Login {
         environment["AWS_ENDPOINT_URL_" + service] ?? environment["AWS_ENDPOINT_URL"] ?? profile["ENDPOINT_URL"]
     }
 
-    /// After the store has refused the keys. Returns whether others may be had.
+    /// Discards the temporary keys after the store has refused them. Returns whether there were any, so that fetching
+    /// new ones may help.
     func discardKeys() -> Bool { temporary.take() != nil }
 
     func keys() throws -> S3Keys {
@@ -44,7 +45,7 @@ final class S3Login {
             temporary = (keys, now)
             return keys
         } catch {
-            // The former keys are valid for a while, and the store says when they are not.
+            // Keep using the former keys: they stay valid for a while, and the store refuses them once they expire.
             guard let former = temporary?.keys else { throw error }
             temporary = (former, now - Self.renewalMilliseconds + 10_000)
             return former
@@ -123,7 +124,7 @@ final class S3Login {
         environment["AWS_SHARED_CREDENTIALS_FILE"] ?? (environment["HOME"] ?? "") + "/.aws/credentials"
     }
 
-    /// By the names in capitals.
+    /// The settings of the selected profile in the credentials file, by their names in upper case.
     private var profile: [String: String] {
         let text = String(decoding: (try? Files.read(credentialsPath)) ?? [], as: UTF8.self)
         let lines = text.split(whereSeparator: \.isNewline).map { $0.filter { !$0.isWhitespace } }

@@ -1,4 +1,4 @@
-/// The records that callers have asked for ahead of their use, and the queue of those that a reader has yet to get.
+/// The records that callers have requested ahead of their use, and the queue of those that have yet to be read.
 import A2Keyspace
 import A2OS
 import Synchronization
@@ -32,7 +32,7 @@ struct PinnedTierRecords {
     private var readerCount = 1
     /// The records that a reader takes at once.
     let batchCountMax: Int
-    /// A disk with a latency of a millisecond serves at least 32,000 reads a second to this many.
+    /// With this many readers, a disk with a latency of a millisecond serves at least 32,000 reads a second.
     private var readersMax: Int { batchCountMax > 1 ? 8 : 32 }
 
     init(batchCountMax: Int) { self.batchCountMax = batchCountMax }
@@ -55,10 +55,10 @@ struct PinnedTierRecords {
         removeIfUnused(id)
     }
 
-    /// The record is released, and its number may come to mean another.
+    /// Drops the cached payload of a released record, because its number may be reused for another record.
     mutating func invalidate(_ id: ColdID) { if !pins.isEmpty { pins[id]?.payload = nil } }
 
-    /// Returns the groups that the caller has to leave.
+    /// Stores the result of a read. Returns the groups that waited for it; the caller must call `leave` on each.
     mutating func finish(_ id: ColdID, payload: [UInt64]?) -> [ReadGroup] {
         let groups = pins[id]?.groups ?? []
         pins[id]?.groups = []
@@ -89,10 +89,11 @@ struct PinnedTierRecords {
 
     mutating func noteReaderFailed() { readerCount -= 1 }
 
-    /// The record has moved while it was read.
+    /// Queues a record again because it moved while it was being read.
     mutating func requeue(_ id: ColdID) { queue.append(id) }
 
-    /// Nil if there is none. The reader then waits for its wake-up. A batch is longer if one read has all its records.
+    /// The next records to read. Nil if the queue is empty; `reader` is then registered as idle and waits to be woken.
+    /// A batch may exceed `batchCountMax` if its records are close enough for a single read.
     mutating func takeBatch(orRest reader: WakeUp, _ table: TierRecordTable) -> [ColdID]? {
         guard queueHead < queue.count else {
             idleReaders.append(reader)

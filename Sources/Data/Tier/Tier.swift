@@ -41,7 +41,7 @@ public final class Tier: Sendable {
     private let room = Atomic<UInt8>(ColdStore.Room.behind.rawValue)
 
     public static var bytesMin: Int { 4 << 20 }
-    /// A caller that waits reads this many at once, so that it does not hold up the reads of clients.
+    /// A blocking caller requests at most this many records at once, so that it does not hold up the reads of clients.
     private static var waitedRecordsMax: Int { 64 }
 
     public init(_ configuration: Configuration, fail: @escaping @Sendable (TierFailure) -> Never) throws(TierFailure) {
@@ -173,14 +173,16 @@ public final class Tier: Sendable {
         }
     }
 
-    /// For a process at its limit of open files. A walk that went on without its records would ask for them again at once.
+    /// Waits for the records by polling, for a process that is at its limit of open files. A walk that continued
+    /// without its records would only request them again at once.
     private func pinAndPoll(_ ids: [ColdID]) {
         let isDone = Guarded(false)
         pin(ids[...]) { isDone.withLock { $0 = true } }
         while !isDone.withLock({ $0 }) { MachineFacts.pause(milliseconds: 1) }
     }
 
-    /// Only readers call this, because a thread inherits its priority, and that of a background snapshot is low.
+    /// Starts another reader if none is idle. Only readers call this, because a new thread inherits its creator's
+    /// priority, and a background snapshot has a low one.
     func keepSpareReader() {
         if change({ $0.pinned.addSpareReader() }), (try? startReader()) == nil {
             change { $0.pinned.noteReaderFailed() }
@@ -196,7 +198,7 @@ public final class Tier: Sendable {
 extension Tier.State {
     enum Source: Sendable {
         case memory([UInt64])
-        /// The caller follows with `finish`.
+        /// The record has to be read from the disk. The caller must call `finish` afterwards.
         case disk(TierRecordRead)
         case released
     }

@@ -78,8 +78,8 @@ struct StoredTierRecord {
 struct TierFile: Sendable {
     let path: String
     private let directory: String
-    /// Holds the lock and allocates space. Where there is no fallocate, that takes writes which direct I/O would
-    /// reject.
+    /// The descriptor that holds the file lock and allocates space. Without fallocate, allocating takes writes that
+    /// direct I/O would reject.
     private let control: Int32
     private let transfers: Int32
 

@@ -49,7 +49,7 @@ struct TierRecordTable {
         self[word: id.rawValue] = UInt64(place.offset / 8) << Self.lengthBits | UInt64(place.payloadBytes / 8)
     }
 
-    /// The caller follows with `move`.
+    /// Allocates a record number. The caller must then set the record's place with `move`.
     mutating func takeNumber() -> ColdID {
         recordCount += 1
         if let id = firstUnused {

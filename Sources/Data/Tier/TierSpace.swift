@@ -41,7 +41,7 @@ struct TierSpace {
     private static var unwrittenPiecesMax: Int { 16 }
     /// New records leave a free segment to compaction, which could otherwise never make room.
     private static var freeSegmentsMin: Int { 2 }
-    /// The free segments, the open one, and the garbage that compaction tolerates in any case.
+    /// The segments not counted as capacity: the free ones, the open one, and garbage that compaction always tolerates.
     private static var spareSegments: Int { 6 }
 
     static func roundedUp(_ bytes: Int) -> Int { (bytes + pageBytes - 1) & -pageBytes }
@@ -163,7 +163,8 @@ struct TierSpace {
 
     mutating func noteWritten() { unwritten.removeFirst() }
 
-    /// A refusal lowers `liveBytesMax`, so no new record may come to use up the free segments. Only growth ends it.
+    /// Whether the file should be extended. After a refusal it is always retried: the refusal lowers `liveBytesMax`, so
+    /// new records may never use up the free segments, and only successful growth clears it.
     var needsGrowth: Bool {
         (freeSegments.count <= Self.freeSegmentsMin || isGrowthRefused) && segments.count < segmentCountMax
     }
@@ -186,7 +187,7 @@ struct TierSpace {
         }
     }
 
-    /// The segment with the fewest live bytes, once the file takes half as much again as the records.
+    /// The segment with the fewest live bytes, once the used segments take 1.5 times the size of the live records.
     var segmentToCompact: (range: Range<Int>, generation: UInt32)? {
         guard (segments.count - freeSegments.count - 3) * segmentBytes > liveBytes / 2 * 3,
             let index = closedSegments.filter({ segments[$0].liveBytes > 0 })

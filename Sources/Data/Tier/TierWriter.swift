@@ -31,7 +31,8 @@ final class TierWriter {
             do throws(TierFailure) {
                 repeat { try catchUp(onRoom) } while try compactOneSegment(onRoom)
             } catch { tier.fail(error) }
-            // A reader may be all that keeps a segment from being free, and it wakes no one.
+            // Poll while behind: a reader may be the last user of a segment, and does not wake the writer when it
+            // finishes.
             tier.writerWakeUp.wait(timeoutMilliseconds: tier.currentRoom == .behind ? 5 : Int(Self.retryMilliseconds))
         }
     }

@@ -20,7 +20,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     private let overhead = Atomic<Int>(0)
     /// The size of the peers' states that wait for memory.
     public let unmergedBytes = Atomic<Int>(0)
-    /// By node, the size of this node's data at which that peer will be full; and the lowest of these.
+    /// For each peer, the size of this node's data at which that peer will be full. `lowestPeerLimit` is their minimum.
     private let peerLimits = Guarded<[UInt8: Int]>([:])
     private let lowestPeerLimit = Atomic<Int>(.max)
     private let data = Atomic<Int>(0)
@@ -165,7 +165,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
         }
     }
 
-    /// Whether data exceeds maxmemory by more than the evictions of a peer, which are on their way, will free.
+    /// Whether the data exceeds its limit by a thirty-second or more: too much for a peer's evictions in transit to
+    /// free.
     public var isFarOverLimit: Bool {
         let limit = enforcedBytes
         return limit > 0 && dataBytes - limit >= limit / 32
@@ -176,7 +177,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
 
     private var workingBytes: Int { min(workingLimit.load(ordering: .relaxed), ceilingBytes + ceilingBytes / 64) }
 
-    /// The table lasts, so it gets a part of the memory that the data will not need.
+    /// The limit of the table of CLIENT TRACKING. It is long-lived, so it gets only a part of the memory that data will
+    /// not need.
     var trackedBytesMax: Int { max((workingBytes - max(dataBytes, enforcedBytes)) / 4, 4 << 20) }
 
     /// How much an index may grow. It has a margin beyond `mergedBytesMax`, which the writes of peers can reach.
@@ -200,7 +202,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// How much more data the peers may add; negative beyond the limit.
     public var roomForPeersBytes: Int { makesRoomForPeers ? .max / 2 : mergedBytesMax - dataBytes }
 
-    /// Takes a peer's `roomForPeersBytes`; nil if it has no limit, or no link. Its data is assumed to grow like this node's.
+    /// Records a peer's `roomForPeersBytes`; nil if the peer has no limit or no link. The peer's data is assumed to
+    /// grow like this node's.
     public func note(roomBytes: Int?, ofPeer peer: UInt8) {
         peerLimits.withLock { limits in
             limits[peer] = roomBytes.map { $0 > 0 ? dataBytes + min($0, .max / 4) : .min }
@@ -213,12 +216,13 @@ public struct MemoryBudget: ~Copyable, Sendable {
         return peerLimits.withLock { limits in nodes.first { bytes > limits[$0, default: .max] } }
     }
 
-    /// Whether the frames of peers have to be left to a later state transfer.
+    /// Whether memory is too full to merge the frames of peers. A later state transfer then brings their writes.
     @inline(__always)
     public var stallsPeers: Bool { isFullOfMerges && !makesRoomForPeers }
 
-    /// A stalled node still merges small states, because only they bring the peers' deletions. A state that `isStaged`
-    /// has lowered the ceiling already.
+    /// Whether there is memory to merge a peer's state of this size. A full node still merges small states, because
+    /// only they bring the peers' deletions. With `isStaged`, the state is in memory and has lowered the ceiling
+    /// already.
     public func admitsState(bytes: Int, isStaged: Bool = false) -> Bool {
         let limit = mergedLimit.load(ordering: .relaxed)
         if pressure == .full { return bytes < limit / 16384 }
@@ -226,7 +230,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
         return bytes <= roomForPeersBytes || isStaged && bytes <= room || bytes < limit / 1024 && -room < limit / 32
     }
 
-    /// The request that is always granted may have a buffer of twice its size.
+    /// The limit of all clients' memory. It allows for one request of the size that is always granted, whose buffer may
+    /// be twice as large.
     private var clientBytesMax: Int {
         max(RequestMemory.sharedBytesMax(limitBytes, dataBytes, spareBytes), 2 * RequestMemory.bytesMin)
     }
@@ -264,7 +269,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
 
     private func grantsMax(for purpose: MemoryGrant.Purpose) -> Int {
         let residentBytesMax = residentLimit.load(ordering: .relaxed)
-        // The ceiling does not show all of the overhead, because it spares the data.
+        // The ceiling of `MemoryPressure` has a floor that protects the data, so it does not reflect all of the
+        // overhead.
         let freeBytes = residentBytesMax - overhead.load(ordering: .relaxed) - usedBytes
         let bytes = max(min(workingBytes - usedBytes, freeBytes), RequestMemory.bytesMin)
         guard purpose == .removal else { return bytes }
@@ -322,7 +328,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// Whether the writes of clients have to wait for those values. Peers must not, because their messages settle them.
     public var awaitsSettling: Bool { isSettling.load(ordering: .relaxed) }
 
-    /// A longer wait means that a member is down.
+    /// The longest wait for values to settle. If they take longer, a member is down.
     private static let settlingMillisecondsMax: Int64 = 5000
 
     private func reviewSettling(isStuck: Bool, nowMilliseconds: Int64) {
@@ -347,7 +353,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
     @inline(__always)
     public var awaitsTier: Bool { hasTier && isAbove(.writer) && tier?.room == .behind }
 
-    /// Takes the outcome for the partitions of CRDT keys, and returns that for the whole node.
+    /// Records the outcome of spilling CRDT keys, and returns the outcome for the whole node: it is not `stuck` while
+    /// strong keyspaces may still spill, or values are about to settle.
     public func noteSpilling(_ outcome: Spiller.Outcome, nowMilliseconds: Int64) -> Spiller.Outcome {
         let isLeftToRunners =
             outcome == .stuck && spillingKeyspaces.load(ordering: .relaxed) > 0 && tier?.room != .full && !isOutOfBounds
@@ -376,9 +383,11 @@ public struct MemoryBudget: ~Copyable, Sendable {
         frequencyDecayMinutes.store(settings.integer(.lfuDecayTime), ordering: .relaxed)
     }
 
-    /// A node without `maxmemory` gets `impliedBytes` as its limit. Returns whether it has.
+    /// Applies a new reading of the memory pressure. On a node without `maxmemory`, a non-nil `impliedBytes` becomes
+    /// the limit; returns true in that case.
     func adopt(_ pressure: MemoryPressure, residentBytes: Int, impliedBytes: Int?) -> Bool {
-        // How much of a grant has been allocated is unknown, so the former reading decides within these bounds.
+        // How much of the granted memory has been allocated is unknown, so the former overhead is kept if it is within
+        // these bounds.
         let overheadMax = max(residentBytes - usedBytes, 0)
         let overheadMin = max(overheadMax - grantedBytes, overhead.load(ordering: .relaxed))
         overhead.store(min(overheadMin, overheadMax), ordering: .relaxed)
@@ -392,7 +401,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
         }
     }
 
-    /// Call under the lock. It leaves a thirty-second for the writes that peers have accepted at the same time.
+    /// Call under the lock of `consumerBytes`. The limit stays about 3% below the ceiling, to leave room for the writes
+    /// that peers have accepted at the same time.
     private func enforceCeiling() { enforcedLimit.store(min(limitBytes, ceilingBytes / 33 * 32), ordering: .relaxed) }
 
     private static func policy(named name: String) -> EvictionPolicy {

@@ -35,19 +35,21 @@ public struct MemoryPressure {
         case holding(untilMilliseconds: Int64)
         /// Waiting has not brought the memory below this, so only a further growth makes writes wait again.
         case short(residentBytes: Int)
-        /// A third of the reserve is gone. A longer wait would end the links, so what adds data is refused instead.
+        /// A third of the reserve is used. Waiting longer would break the peer links, so writes that add data are
+        /// refused instead.
         case full
     }
 
     private var state = State.calm
-    /// False once the process could not stay below its limit with three quarters of the data.
+    /// Whether the ceiling stays at or above three quarters of the largest `maxmemory`. It becomes false when the
+    /// process cannot stay below its limit with that much data.
     private var sparesData = true
     /// Lowers the ceiling further while the process keeps touching its limit, because each wait also delays the peers.
     private var marginBytes = 0
     private var notedMilliseconds: Int64 = 0
     public private(set) var ceilingBytes = Int.max / 2
 
-    /// Shorter than the silence after which a peer is suspected.
+    /// How long writes and merges wait. It is shorter than the silence after which a peer is suspected.
     private static var holdMilliseconds: Int64 { 1000 }
 
     public init() {}
@@ -83,14 +85,15 @@ public struct MemoryPressure {
         let change = reading.wasOverLimit ? reserveBytes / 8 : -reserveBytes / 30_000 * passedMilliseconds
         marginBytes = min(max(marginBytes + change, 0), 2 * reserveBytes)
         let fittingBytes = shares.residentBytesMax - reserveBytes / 4 - marginBytes - max(overheadBytes, 0)
-        // An evicted key is lost in every region, so no passing buffer may take more than a quarter of the data.
+        // An evicted key is lost in every region, so temporary buffers may displace at most a quarter of the data.
         let sparedBytes = shares.largestMaxmemoryBytes / 4 * 3
         if isLasting || resident > shares.residentBytesMax + reserveBytes / 4 { sparesData = false }
         if fittingBytes >= sparedBytes { sparesData = true }
         ceilingBytes = max(fittingBytes, sparesData ? sparedBytes : 0, shares.processBytes / 4)
     }
 
-    /// Four gigabytes a second would not reach the limit before the next reading.
+    /// The time until the next reading: short enough that a growth of four gigabytes a second would not reach the
+    /// limit.
     public static func pauseMilliseconds(residentBytes: Int, _ shares: MemoryShares) -> Int {
         min(max((shares.processBytes - residentBytes) >> 22, 5), 250)
     }

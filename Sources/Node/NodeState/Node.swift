@@ -78,7 +78,7 @@ public final class Node: Sendable {
         return cluster.withLock { $0.obstacle.isEmpty ? nil : "LOADING this node is not ready: \($0.obstacle)" }
     }
 
-    /// Without --name and --node-id it follows the node id, which the cluster assigns.
+    /// The node's name. Without --name and --node-id, it is derived from the node id that the cluster assigns.
     public var name: String {
         let known = cluster.withLock { $0.name }
         return known.isEmpty ? settings.nodeName : known
@@ -112,9 +112,10 @@ public final class Node: Sendable {
 
     /// The error that a client's write gets; nil while clients may write.
     public var shutGate: WriteGate? { gates.withLock { $0.first?.gate } }
-    /// The same for the node's own writes and those of the system databases, which continue while it follows a Redis.
+    /// Like `shutGate`, for the node's own writes and those of the system databases, which continue while it follows a
+    /// Redis.
     public var systemGate: WriteGate? { gate(before: .following) }
-    /// Like `systemGate`, but it ignores the reason that the disk gives.
+    /// Like `systemGate`, but it also ignores the reason `disk`.
     public var writeGate: WriteGate? { gate(before: .disk) }
 
     /// The first reason that concerns this node alone. All nodes can have a full disk or a wrong clock at once.
@@ -130,7 +131,8 @@ public final class Node: Sendable {
     /// snapshot of less data frees the disk. Writes do not wait for a full disk, so their other reasons to wait apply here.
     public func removalGate(isFlush: Bool, nowMilliseconds: Int64) -> WriteGate? {
         guard diskGate != nil else { return shutGate }
-        // A frame that does not fit would block the snapshot too. The last part of the space is for a flush.
+        // A frame that does not fit into the log would block the snapshot too. The last part of the space is kept for a
+        // flush.
         let marginBytes = settings.integer(.logSegmentBytes) / (isFlush ? 8 : 4)
         guard let log = backlog.log, log.hasReservedSpace(upTo: backlog.end + UInt64(marginBytes)),
             log.pendingBytes(end: backlog.end) <= backlog.capacity / 2,
@@ -143,9 +145,10 @@ public final class Node: Sendable {
     public func adoptSource(_ stored: StoredSource) {
         let order = stored.order
         let migration = stored.migration
-        // Before clients may write: see `Audience.followedDatabases`.
+        // Must be set before the write gate opens below: see `Audience.followedDatabases`.
         listeners.audience.followedDatabases = stored.hasPosition ? order?.databases.targetMask ?? 0 : 0
-        // Before a cancelled move stops forwarding, so that both sides never accept writes.
+        // Close the databases before a cancelled migration stops forwarding, so that the two sides never both accept
+        // writes.
         let refilled = migration?.phase.stance == .serves ? 0 : order?.databases.targetMask ?? 0
         if case let closed = stored.closedDatabases & ~refilled, closed != cluster.source.closedDatabases {
             cluster.source.closedDatabases = closed
@@ -167,7 +170,7 @@ public final class Node: Sendable {
     public var isLoading: Bool {
         get { loading.load(ordering: .relaxed) }
         set {
-            // First, so that a client that has seen the end of loading finds its user confirmed.
+            // Update the users first, so that a client that has seen the end of loading finds its user confirmed.
             users.noteLoading(newValue)
             loading.store(newValue, ordering: .relaxed)
             refreshSlowPath()
@@ -223,7 +226,8 @@ public final class Node: Sendable {
         return entrance
     }
 
-    /// Counting the memory of every write costs time, so without `maxmemory` it begins only near the limit.
+    /// Applies a new reading of the memory pressure. Counting the memory of every write costs time, so without
+    /// `maxmemory` the counting begins only near the limit of the process.
     public func adopt(_ pressure: MemoryPressure, residentBytes: Int, _ shares: MemoryShares) {
         let isNear = residentBytes > shares.processBytes / 4 * 3
         if memory.adopt(pressure, residentBytes: residentBytes, impliedBytes: isNear ? shares.processBytes : nil) {

@@ -62,11 +62,12 @@ public struct ProcessReadings: Sendable {
     public var inputBufferBytesMax = 0
     public var outputBufferBytesMax = 0
     public var clientBytes = 0
-    /// All clients while they are near maxclients. Otherwise those of the last minute, and only while their number grows.
+    /// The origins of all clients while their number is near maxclients. Otherwise the origins of the last minute's new
+    /// clients, and only while the number of clients grows.
     public var clientOrigins = FrequentValues<ClientOrigin>()
     /// CPU time of all event loops.
     public var loopCPUMicroseconds: Int64 = 0
-    /// Up to a second old.
+    /// The client that has waited longest for a reply. The reading is up to a second old.
     public var oldestWait: OldestWait?
     public var stuckReader: StuckReader?
     public var hasStalledLoop = false
@@ -109,7 +110,7 @@ public struct ProcessInterface: Sendable {
     public var makeSpool: @Sendable () -> Spool? = { nil }
     /// Why the process can open no further file; nil if it can.
     public var descriptorShortage: @Sendable () -> String? = { nil }
-    /// An upper bound; nil without a limit.
+    /// An upper bound of the file descriptors that the process can still open; nil without a limit.
     public var freeDescriptorCount: @Sendable () -> Int? = { nil }
     /// Returns cryptographically random bytes.
     public var secretBytes: @Sendable (Int) -> [UInt8] = { [UInt8](repeating: 0, count: $0) }
@@ -126,7 +127,8 @@ public struct ProcessInterface: Sendable {
 public struct Spool {
     /// Returns false, and adds nothing, if the disk has no room.
     public let append: (ByteView) -> Bool
-    /// The bytes so far. The system reads them as they are used, and may drop them again.
+    /// Maps the bytes appended so far into memory. The system reads the pages as they are used, and may drop them
+    /// again.
     public let map: () -> LargeBody?
 
     public init(append: @escaping (ByteView) -> Bool, map: @escaping () -> LargeBody?) {

@@ -8,7 +8,7 @@ import A2RESP
 import Synchronization
 
 public struct RequestMemory {
-    /// Always granted, so that ordinary requests work on a full node as they do on Redis.
+    /// The memory that every request is granted, so that ordinary requests work on a full node as they do on Redis.
     public static let bytesMin = 16 << 20
     /// Without `maxmemory`, in addition to the size of the data: twice the largest string.
     private static let defaultBytes = 1 << 30

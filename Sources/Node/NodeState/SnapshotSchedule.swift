@@ -8,7 +8,8 @@ public struct SnapshotSchedule {
         public var isSnapshotDue = false
     }
 
-    /// The most memory that the data has taken since the last good snapshot began, and since the last attempt did.
+    /// The peak memory of the data since the last successful snapshot began. The next field is that since the last
+    /// attempt.
     private var peakSinceSnapshotBytes = 0
     private var peakSinceAttemptBytes = 0
     /// The memory of the data when the last good snapshot ended, or when it was loaded.
@@ -31,7 +32,7 @@ public struct SnapshotSchedule {
         let expectedBytes = expectedBytes(lastBytes: report.snapshotBytes, grownBytes: grownBytes, dataBytes: dataBytes)
         let freeBytes = report.diskSpace?.freeBytes ?? .max
         var decision = Decision()
-        // The log grows while a snapshot is written. A running one already has a part of its space.
+        // The log keeps growing while a snapshot is written. A running snapshot has already taken a part of its space.
         let neededBytes = 3 * segmentBytes + (report.isSaving ? 0 : expectedBytes + expectedBytes / 4)
         decision.isDiskPressed = report.diskIsFull || freeBytes < neededBytes
         let awaitsRetry =
@@ -64,7 +65,8 @@ public struct SnapshotSchedule {
         peakSinceSnapshotBytes = max(peakSinceSnapshotBytes, peakSinceAttemptBytes)
     }
 
-    /// The size of the next snapshot: what it would have been at the data's peak, scaled by what is left of that.
+    /// Estimates the size of the next snapshot: its size at the data's peak, scaled by the fraction of the data that
+    /// remains.
     private func expectedBytes(lastBytes: Int, grownBytes: Int, dataBytes: Int) -> Int {
         var atPeak = min(lastBytes + grownBytes, max(lastBytes, peakSinceSnapshotBytes))
         // Overwrites grow the log, but not the data.

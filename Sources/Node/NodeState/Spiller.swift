@@ -22,7 +22,8 @@ public struct Spiller {
 
     private var sampler = SpillSampler()
     private var nextIndex = 0
-    /// The bytes that are still to be spilled from that partition. Its values then lie together in the tier's file.
+    /// The bytes still to be spilled from the current partition. Spilling in runs keeps its values together in the
+    /// tier's file.
     private var runBytesLeft = 0
     /// The number of partitions in a row that had nothing to spill, and when that count last began from zero.
     private var exhaustedCount = 0
@@ -75,7 +76,7 @@ public struct Spiller {
         return .relieved
     }
 
-    /// The same for a thread that serves no client, and so can wait for the disk. It never returns `unfinished`.
+    /// Like `run`, for a thread that serves no client, and so can wait for the disk. It never returns `unfinished`.
     public mutating func finish(
         on node: Node, downTo level: Level, partitionCount: Int, _ context: UnsafeMutablePointer<ExecutionContext>,
         lend: (Int, (UnsafeMutablePointer<Partition>) -> Void) -> Void

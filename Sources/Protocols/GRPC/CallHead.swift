@@ -34,7 +34,8 @@ public struct CallHead {
         }
     }
 
-    /// The HTTP status for a request that is no gRPC call. A browser cannot send one to another site unasked.
+    /// The HTTP status for a request that is not a gRPC call; otherwise nil. A browser cannot send a gRPC call to
+    /// another site without that site's consent.
     public var httpRefusal: StaticString? {
         if bytes > Self.bytesMax || isPost && hasContentType { return nil }
         return isPost ? "415" : "405"

@@ -114,7 +114,7 @@ public final class HTTP2Session {
     }
 
     private func takeStream() -> HTTP2Stream? {
-        // The owner may still have a closed stream in a list of its own.
+        // Reuse a closed stream only if nothing else refers to it: the session's owner may still have it in a list.
         guard var stream = spareStreams.popLast(), isKnownUniquelyReferenced(&stream) else { return accept?() }
         stream.hasSentHead = false
         stream.ending = .open
@@ -312,7 +312,7 @@ public final class HTTP2Session {
         }
         nghttp2_session_callbacks_set_on_stream_close_callback(callbacks) { handle, id, _, context in
             guard let address = nghttp2_session_get_stream_user_data(handle, id) else { return 0 }
-            // Retained, because the session gives it up.
+            // This local reference keeps the stream alive while the session removes it.
             let stream = Unmanaged<HTTP2Stream>.fromOpaque(address).takeUnretainedValue()
             HTTP2Session.withSession(context) { $0.remove(stream) }
             return 0

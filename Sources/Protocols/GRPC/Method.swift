@@ -76,7 +76,7 @@ public struct CallContext: Sendable {
 public struct CallPlan {
     public typealias Responder = ([ReplyValue], _ responses: inout ByteBuffer) throws(CallStatus) -> CallPlan?
 
-    /// If the first one fails, the others do not run: after a rejected MULTI they would run one by one.
+    /// If the first command fails, the others do not run: after a rejected MULTI they would run outside a transaction.
     public let commands: CommandQueue
     /// A read of a strong key may return an older value.
     public var allowsStaleReads = false
@@ -127,7 +127,7 @@ func word(decimal number: Int64) -> [UInt8] {
     }
 }
 
-/// The earlier systems have no empty key.
+/// Rejects an empty key, because the earlier systems whose services a2 offers do not allow one.
 func requireKey(_ key: ByteView) throws(CallStatus) -> ByteView {
     guard !key.isEmpty else { throw CallStatus(.invalidArgument, "the key is empty") }
     return key

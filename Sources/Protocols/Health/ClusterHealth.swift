@@ -1,7 +1,7 @@
 /// The reports of several nodes, with each problem listed once. A node and a tool combine reports in the same way.
 
 public struct ClusterHealth: Equatable, Sendable {
-    /// By name.
+    /// The reports, ordered by the name of the node.
     public let nodes: [NodeHealth]
     /// Causes before their symptoms, and otherwise the worst first.
     public private(set) var findings: [Finding] = []
@@ -18,7 +18,8 @@ public struct ClusterHealth: Equatable, Sendable {
         nodes = reports.sorted { $0.name < $1.name }
         let withoutLinks = Set(nodes.filter { $0.has(.isolated) || $0.has(.diskFull) }.map(\.name))
         for var finding in nodes.flatMap(\.findings) {
-            // A node takes a silent peer for stopped, but that peer's report shows that it runs.
+            // A node reports a silent peer as unreachable. If that peer's own report is here, it runs, and only the
+            // link is down.
             if finding.code == .nodeUnreachable, known.contains(finding.subject) {
                 finding.code = .linkDown
                 finding.isShared = false
@@ -38,8 +39,8 @@ public struct ClusterHealth: Equatable, Sendable {
     public static let interfaceAdvice =
         "check the firewall, the interface and the MTU of that machine. Your task is to repair the network, and to remove no node"
 
-    /// Each node takes its peer for the cause of a bad link. If several links are bad, the node at which all of them end
-    /// explains them best.
+    /// Each node blames its peer for a bad link. If several links are bad and all end at one node, adds a finding that
+    /// blames that node's network.
     private mutating func blameCommonEnd() {
         let symptoms = findings.filter(\.code.isOfPair)
         let links = Set(symptoms.flatMap { symptom in symptom.nodes.map { Set([$0, symptom.subject]) } })
@@ -47,7 +48,7 @@ public struct ClusterHealth: Equatable, Sendable {
             let node = node(named: name), !node.findings.contains(where: \.code.disturbsLinks),
             // Fetching missed writes explains a lag, but not links that make no progress.
             !node.has("catching-up") || symptoms.contains(where: { $0.code == "node-stalled" }),
-            // A node behind NAT has its own finding, and so has a clock.
+            // A node behind NAT has a finding of its own, and so has a clock that is ahead.
             !symptoms.allSatisfy({ $0.code == "peer-port-closed" && $0.subject == name }),
             !findings.contains(where: { $0.code == "clock-ahead" }),
             let worst = symptoms.min(by: { $0.severity.rank < $1.severity.rank })
@@ -63,7 +64,7 @@ public struct ClusterHealth: Equatable, Sendable {
             nextStep: cannotDial ? "let that machine connect to the peer ports of the others" : Self.interfaceAdvice)
         blame.sinceUnixMilliseconds = symptoms.map(\.sinceUnixMilliseconds).min() ?? 0
         findings.removeAll { $0.code == "peer-port-closed" && $0.subject != name }
-        // Their advice is to wait, which would not help.
+        // The advice of "catching-up" is to wait, which would not help here.
         findings.removeAll { $0.code == "catching-up" }
         findings.insert(blame, at: 0)
     }
@@ -86,7 +87,8 @@ public struct ClusterHealth: Equatable, Sendable {
             if finding.nextStep != Self.linkAdvice { findings[index] = finding }
             return
         }
-        // Only the node with the clients knows the key, and the worst view counts.
+        // Keep the finding that names the key, which only the node with the clients knows, or that has the worse
+        // severity.
         if finding.key != nil && findings[index].key == nil || finding.severity.rank < findings[index].severity.rank {
             swap(&finding, &findings[index])
         }

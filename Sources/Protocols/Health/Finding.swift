@@ -1,8 +1,10 @@
-/// Something that a node has found wrong, with what to do about it. `FindingRule` has the rules; all else displays.
+/// A problem that a node has found, with what to do about it. `FindingRule` has the rules; all other code only displays
+/// findings.
 import A2Base
 
 public struct Finding: Equatable, Sendable {
-    /// A text, so that a tool can show the findings of a newer node. Only the codes that code depends on have a name.
+    /// The code is a text, so that a tool can show the findings of a newer node. Only the codes that a2's logic tests
+    /// have a constant.
     public struct Code: Hashable, Sendable, ExpressibleByStringLiteral, CustomStringConvertible {
         public let description: String
 
@@ -35,7 +37,7 @@ public struct Finding: Equatable, Sendable {
         /// It usually follows from another finding, so it is listed below the others.
         public var isSymptom: Bool { Self.symptoms.contains(self) }
 
-        /// The application causes it, so it is no reason to delay the restart of the next node.
+        /// Whether the application causes the finding, which is then no reason to delay the restart of the next node.
         public var isOfApplication: Bool {
             ["conflicts", "cache-thrashing", "logins-failing", "client-stuck", "consumers-stopped"].contains(self)
         }

@@ -14,7 +14,7 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
     private let readString: (inout ByteBuffer) throws(Failure) -> Void
     private let readBytes: (Int, inout ByteBuffer) throws(Failure) -> Void
     private var ledger = StreamLedger()
-    /// Two regions may have given one id to two entries.
+    /// Distinguishes entries with the same id, because two regions may have given one id to two entries.
     private var lane: UInt16 = 0
     private var isWhole = true
 

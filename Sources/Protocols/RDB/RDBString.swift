@@ -9,7 +9,7 @@ public enum RDBString {
     private static let encodingInteger16: UInt8 = 0xC1
     private static let encodingInteger32: UInt8 = 0xC2
     private static let encodingCompressed: UInt8 = 0xC3
-    /// As in Redis, shorter strings are not compressed, nor are those that would save less than this.
+    /// As in Redis, shorter strings are not compressed, nor are those that would save fewer than `savedBytesMin` bytes.
     private static let compressedBytesMin = 21
     private static let savedBytesMin = 4
 

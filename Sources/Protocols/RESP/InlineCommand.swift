@@ -66,7 +66,7 @@ extension ArgumentList {
         return at
     }
 
-    /// Both return the index of the closing quote.
+    /// Returns the index of the closing quote, as `unescapeDouble` does; nil if the quote is left open.
     private mutating func unescapeSingle(_ line: ByteView, _ first: Int) -> Int? {
         var at = first
         while at < line.count {

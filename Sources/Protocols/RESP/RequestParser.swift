@@ -47,7 +47,8 @@ public struct RequestParser: ~Copyable {
         case command(arguments: Range<Int>, end: Int)
         /// At least `wanted` more bytes are needed.
         case incomplete(wanted: Int)
-        /// See above. `length` bytes of payload, of which `available` (fewer) are here, from `payloadOffset` on.
+        /// A large argument that may bypass the query buffer; see the top of the file. Its payload has `length` bytes,
+        /// of which only `available` have arrived, from `payloadOffset` on.
         case largeBulk(length: Int, payloadOffset: Int, available: Int)
         /// The reply to send before closing. Every later call returns the same failure.
         case failure(ProtocolFailure)
@@ -66,7 +67,7 @@ public struct RequestParser: ~Copyable {
     private var commandStart = 0
     private var firstArgument = 0
     private var argumentsLeft = 0
-    /// Length of the bulk whose header has been read, or a state from above.
+    /// The length of the bulk string whose header has been read, or a negative state such as `headerExpected`.
     private var bulkLength = RequestParser.headerExpected
     /// No line end lies between `position` and here: a line arriving byte by byte is searched once.
     private var scanned = 0
@@ -272,7 +273,8 @@ public struct RequestParser: ~Copyable {
         return nil
     }
 
-    /// The next `terminator` at or after `position`. A NUL before it hides it permanently.
+    /// The index of the next `terminator` at or after `position`; nil if there is none. As in Redis, it is never found
+    /// if a NUL precedes it.
     private mutating func lineEnd(_ terminator: UInt8, in bytes: ByteView) -> Int? {
         let from = max(position, scanned)
         guard from <= bytes.count else { return nil }

@@ -87,7 +87,8 @@ public enum ClientSecurity {
         if endpoint.scheme == .plain, known.allowsPlainScheme { return nil }
         do {
             if var own = endpoint.security {
-                // A saved connection must not keep the operator from replacing certificates that have expired.
+                // --insecure overrides a saved connection's settings, so that the operator can still replace expired
+                // certificates.
                 if known.isInsecure { own.profile.verification = .none }
                 return try TLSStream(socket, TLSContext(own.profile), .dialler(name: own.serverName ?? endpoint.host))
             }

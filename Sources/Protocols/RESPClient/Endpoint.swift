@@ -169,7 +169,7 @@ extension String {
 }
 
 extension Endpoint {
-    /// Nil if this client presents no certificate anyway.
+    /// This endpoint without its client certificate; nil if it has none.
     public var withoutCertificate: Endpoint? {
         guard security?.profile.certificateFile.isEmpty == false else { return nil }
         var endpoint = self

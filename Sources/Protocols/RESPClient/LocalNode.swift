@@ -6,7 +6,8 @@ public enum LocalNode {
     /// and this user may read its files.
     public static func directory(setting: String, processID: String) -> String? {
         let path = setting.hasPrefix("/") ? setting : "/proc/\(processID)/cwd/\(setting)"
-        // Another node may have a directory of the same name on this machine.
+        // Check the process id in the lock file, because another node may have a directory of the same name on this
+        // machine.
         return (try? Files.read(path + "/LOCK")) == Array("\(processID)\n".utf8) ? path : nil
     }
 }

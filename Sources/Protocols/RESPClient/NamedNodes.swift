@@ -44,7 +44,7 @@ public struct NamedNodes: Sendable {
     /// The connection named default, or else this machine's standard port.
     public func defaultEndpoint() throws(ClientError) -> Endpoint {
         guard var endpoint = try usable(Self.defaultName) else { return Endpoint() }
-        // Output shows the node's own name or address instead.
+        // Drop the name "default", so that output shows the node's own name or address.
         endpoint.name = nil
         return endpoint
     }

@@ -23,7 +23,7 @@ public struct HostLocking: PartitionLocking {
     public func release(_ partition: Int) { unlock(partition) }
     public func ticks() -> UInt64 { SystemClock.ticks }
 
-    /// Only a script tries to lock a partition, and a transaction of this module already holds all.
+    /// Never succeeds. Only scripts call it, and a transaction of this module already holds all partitions.
     public func tryAcquire(_ partition: Int) -> Bool { false }
 }
 
@@ -85,7 +85,8 @@ public struct MigrationHost: Sendable {
         self.awaitLoops = awaitLoops
     }
 
-    /// Call after recovery, before the first client.
+    /// Loads the node's system databases, which include the stored source. Call after recovery, before the first
+    /// client.
     public func adoptStoredSource() { client(replaysPrimary: false).loadSystemDatabases() }
 
     public func client(replaysPrimary: Bool) -> DirectClient<HostLocking> {
@@ -121,7 +122,8 @@ public struct MigrationHost: Sendable {
         }
     }
 
-    /// On spread data the node of an order first takes the partitions that it lacks; see `Placement.follower`.
+    /// Whether this node has a confirmed copy of every partition; throws if they do not fit into its memory. On spread
+    /// data, the node that follows the source first takes the partitions that it lacks; see `Placement.follower`.
     func holdsAllPartitions() throws(FollowFailure) -> Bool {
         guard node.cluster.holdings.isSpread else { return true }
         let view = node.cluster.holdings.view
@@ -142,7 +144,8 @@ public struct MigrationHost: Sendable {
 }
 
 extension DirectClient {
-    /// Reads the clock under the lock, so that it is no earlier than an expiry that was announced.
+    /// Like `visit`, but sets the clock under the partition's lock, so that it is no earlier than an expiry that was
+    /// announced.
     public func visitNow(_ partition: Int, _ body: (PartitionVisit) -> Void) {
         visit(partition) { visit in
             setClock(SystemClock.wallMilliseconds)
@@ -150,14 +153,14 @@ extension DirectClient {
         }
     }
 
-    /// One for each partition, and empty for those that are not listed.
+    /// The version vector of each partition, by its index; empty for those that are not in `partitions`.
     public func versions(of partitions: PartitionSet) -> [VersionVector] {
         (0..<Slots.partitionCount).map { index in
             partitions.contains(index) ? visit(index) { $0.partition.pointee.versions } : VersionVector()
         }
     }
 
-    /// Whether these partitions have all the writes of another node's `versions`.
+    /// Whether these partitions have all the writes in `barrier`, which is the result of `versions` on another node.
     public func hasPassed(_ barrier: [VersionVector], in partitions: PartitionSet) -> Bool {
         partitions.array.allSatisfy { index in
             visit(index) { visit in barrier[index].stamps.allSatisfy { visit.partition.pointee.causal.hasPassed($0) } }

@@ -1,7 +1,7 @@
 /// A moment in the Gregorian calendar, in UTC. The calculations begin a year in March, so that the leap day is its last.
 public struct CivilTime {
     public let year: Int64
-    /// Both count from 1.
+    /// `month` and `day` count from 1.
     public let month: Int64
     public let day: Int64
     public let secondOfDay: Int64

@@ -38,7 +38,7 @@ public struct GlobPattern {
         return false
     }
 
-    /// The rule of KEYS and SCAN.
+    /// Matches as KEYS and SCAN do: a single `*` also matches the empty name.
     public func matchesName(_ name: ByteView) -> Bool { matchesEverything || matches(name) }
 
     public func matches(_ text: ByteView) -> Bool {
@@ -129,7 +129,7 @@ public struct GlobPattern {
             for byte in UInt8.min...UInt8.max where accepts(element, byte) { column[Int(byte) * words] |= bit }
         }
         let lastBit = UInt64(1) << UInt64((elements - 1) % 64)
-        // The words above these are zero.
+        // The words of the state from this index on are zero.
         var activeWords = 1
         for position in 0..<text.count {
             let mask = masks + Int(text[position]) * words

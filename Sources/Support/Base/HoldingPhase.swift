@@ -9,7 +9,7 @@ public enum HoldingPhase: UInt8, CaseIterable, Sendable {
     /// The node has its base. Some members have not confirmed yet that it has their writes too.
     case serving
     case confirmed
-    /// The plan names other holders. It is dropped once they have everything that this node gave out.
+    /// The plan names other holders. The partition is dropped once they have everything that this node gave out.
     case leaving
 
     public var isHeld: Bool { self != .absent }

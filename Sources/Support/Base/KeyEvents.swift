@@ -24,7 +24,7 @@ public struct KeyEvents: OptionSet, Sendable, CustomStringConvertible {
     public static let miss = KeyEvents(rawValue: 1 << 13)
     /// Has no letter; set by `notify-keyspace-events-from-peers`.
     public static let fromPeers = KeyEvents(rawValue: 1 << 14)
-    /// The letter A.
+    /// The classes that the letter A stands for.
     private static let usual = KeyEvents(rawValue: 1 << 10 - 1)
 
     public init?(letters text: String) {

@@ -43,13 +43,14 @@ open class SimulationHooks {
     fileprivate func flags(of type: ObjectIdentifier) -> UInt64 { mutations.flags[type] ?? 0 }
 }
 
-/// A size at which work is divided. A simulation may choose the small one, so that little data takes the paths of much.
+/// A size at which work is divided. A simulation may choose `small`, so that little data exercises the code for large
+/// data.
 @inline(always)
 public func workLimit(_ usual: Int, small: Int) -> Int {
     SimulationHooks.current?.hasSmallLimits == true ? small : usual
 }
 
-/// Stands for a bug: a simulated process crashes when it works on these bytes.
+/// Simulates a bug: a simulated process crashes when it works on these bytes.
 public struct Poison: Sendable {
     public enum Carrier: Sendable { case frame, nameInState }
 

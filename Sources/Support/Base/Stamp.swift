@@ -33,7 +33,7 @@ public struct Replica: Hashable, Comparable, Sendable {
 
     public var isPooled: Bool { (256..<768).contains(rawValue) }
 
-    /// The node that is meant where a file or a message names none. At format level 1 it never did.
+    /// The node to assume if a file or a message names only the replica, which is always the case at format level 1.
     @inlinable public var impliedNode: UInt8 { UInt8(truncatingIfNeeded: rawValue) }
 
     @inlinable

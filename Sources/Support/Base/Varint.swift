@@ -180,7 +180,7 @@ public struct ByteReader {
     /// A varint length and that many bytes.
     public mutating func lengthPrefixed() -> ByteView { view(count()) }
 
-    /// The same for a key, value or element, which must be within the size limit.
+    /// Like `lengthPrefixed`, for a key, value or element. One above the size limit invalidates the reader.
     @inline(__always)
     public mutating func boundedString() -> ByteView {
         let string = lengthPrefixed()

@@ -1,4 +1,4 @@
-/// Lets a process speak before a trap or a fault of memory ends it. A process has one handler.
+/// Lets a process report its crash before a trap or a memory fault ends it. A process has one handler.
 import A2Base
 import A2CIntrinsics
 import A2CLinux

@@ -110,7 +110,8 @@ public enum RawFile {
 
     private static let mappedLengths = Guarded<[UInt: Int]>([:])
 
-    /// For a process near its limit, whose readers may be in the middle of one long record.
+    /// Releases the pages of all mapped files, for a process near its memory limit. Their readers may be in the middle
+    /// of one long record.
     public static func releaseAllPages() {
         mappedLengths.withLock { lengths in
             for case (let base?, let length) in lengths.map({ (UnsafePointer<UInt8>(bitPattern: $0.key), $0.value) }) {

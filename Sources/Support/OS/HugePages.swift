@@ -34,7 +34,8 @@ public final class HugePages: @unchecked Sendable {
     private var chunks = ChunkTable()
     private var counts = Statistics()
     private var holes = HugePageHoles()
-    /// The size of the last allocation, if the resident free spans will not last for more of its kind.
+    /// The page count of the last allocation, if the resident free spans will not last for more of that size; otherwise
+    /// nil.
     private var wantedPages: Int?
     /// Free resident memory is kept up to this plus a 64th of the memory in use.
     private let keptBytesMin: Int
@@ -160,7 +161,8 @@ public final class HugePages: @unchecked Sendable {
 
     // MARK: Populating
 
-    /// A small pool has no reserve, and neither do allocations of more than a huge page.
+    /// Whether too little resident free memory is left for allocations of this size. A small pool needs no such
+    /// reserve, and neither do allocations of more than a huge page.
     private func lacksReserve(pages: Int) -> Bool {
         guard counts.inUseBytes > Self.hugePageBytes / 2, pages <= HugePageHoles.pagesEach else { return false }
         return counts.freeBytes < min(counts.inUseBytes / 8, keptBytesMin / 2 + min(counts.inUseBytes / 64, 6 << 20))
@@ -260,14 +262,15 @@ private struct HugePageHoles {
         }
     }
 
-    /// The span lies within one huge page. Returns whether that has to be split now.
+    /// Records that `span`, which lies within one huge page, was returned. Returns whether that page has to be split
+    /// now.
     mutating func punch(_ span: Span) -> Bool {
         let index = Int(span.first) / Self.pagesEach
         count(cleanPages: span.pages, in: index)
         return span.pages < Self.pagesEach && !exchange(&hugePages[index].isSplit, with: true)
     }
 
-    /// A huge page that need not stay split.
+    /// Finds a huge page that need not stay split, and marks it as whole; nil if there is none.
     mutating func takeWhole() -> Int? {
         while let index = candidates.popFirst() {
             if isWhole(index), exchange(&hugePages[index].isSplit, with: false) { return index }

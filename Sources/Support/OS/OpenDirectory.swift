@@ -1,13 +1,14 @@
-/// A directory held by its descriptor, because others may write in it, or to sync it at the limit of open files.
+/// A directory held by its descriptor: others may write in it, or it must be synced when no file can be opened.
 ///
-/// Each call takes one name without a slash, and follows no symbolic link. A check of a path would not be enough, because
-/// a link can take the place of a folder between the check and the use. A simulated disk has no links, and gets paths.
+/// Each call takes one name without a slash, and follows no symbolic link. A check of a path would not be enough,
+/// because a link can take the place of a folder between the check and the use. A simulated disk has no links, and gets
+/// paths.
 import A2Base
 import Glibc
 
 public final class OpenDirectory: Sendable {
     public let path: String
-    /// In a simulation, negative for a `folder`.
+    /// Negative in a simulation for a directory that `folder` has returned.
     private let descriptor: Int32
 
     private static let directoryFlags = O_RDONLY | O_DIRECTORY | O_CLOEXEC

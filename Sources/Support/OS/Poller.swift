@@ -99,7 +99,8 @@ public struct Poller: ~Copyable {
         return Int(count)
     }
 
-    /// The same with microsecond precision, if the thread has called `Thread.keepTimersPrecise`.
+    /// Like `wait(timeoutMilliseconds:)`, with microsecond precision if the thread has called
+    /// `Thread.keepTimersPrecise`.
     @inline(__always)
     public func wait(timeoutNanoseconds: Int64) -> Int {
         if let simulated { return wait(on: simulated, nanoseconds: max(timeoutNanoseconds, 0)) }

@@ -25,7 +25,7 @@ public struct Signals: ~Copyable {
     /// The next pending signal, or nil.
     public func next() -> Signal? { Self.read(descriptor) }
 
-    /// The same after `takeDescriptor`.
+    /// Like `next`, for a descriptor from `takeDescriptor`.
     public static func read(_ descriptor: Int32) -> Signal? {
         Signal(rawValue: simulated?.nextSignal() ?? a2_signals_read(descriptor))
     }

@@ -90,7 +90,7 @@ public final class ScratchDirectory {
         let isAffordable = a2_raise_descriptor_limit(Int64(descriptor) + 512) > Int64(descriptor) + 256
         if RawFile.remove(file) == 0, isAffordable, symlink("/proc/self/fd/\(descriptor)", file) == 0 {
             if Files.permissions(file) != nil { return }
-            // /proc is not mounted.
+            // The link does not resolve, because /proc is not mounted.
             _ = RawFile.remove(file)
         }
         RawFile.close(descriptor)

@@ -24,7 +24,7 @@ public protocol SystemCalls: AnyObject {
     var residentBytes: Int { get }
     /// For memory that does not come from malloc.
     func noteAllocation(changeBytes: Int)
-    /// The memory is real, and the simulator frees it when the process ends. Nil means that it has been unmapped.
+    /// Records a real mapping, so that the simulator can free it when the process ends. `bytes` is nil after an unmap.
     func noteMapping(at base: UnsafeMutableRawPointer, bytes: Int?)
 
     func close(_ descriptor: Int32) -> Int32

@@ -108,7 +108,7 @@ public final class Certificate {
 
     public var hasRSAKey: Bool { EVP_PKEY_is_a(X509_get0_pubkey(handle), "RSA") == 1 }
 
-    /// Compares only the names.
+    /// Compares only the issuer's name with the subject of `other`; no signature is checked.
     public func isIssued(by other: Certificate) -> Bool {
         X509_NAME_cmp(X509_get_issuer_name(handle), X509_get_subject_name(other.handle)) == 0
     }
@@ -134,7 +134,7 @@ public final class Certificate {
         return digest.hexadecimal
     }
 
-    /// The full length, including embedded NULs.
+    /// The subject's common name in its full length, including embedded NULs.
     public var commonName: [UInt8]? {
         let subject = X509_get_subject_name(handle)
         return X509_NAME_get_entry(subject, X509_NAME_get_index_by_NID(subject, NID_commonName, -1))

@@ -5,7 +5,7 @@ import A2OS
 struct SocketBIO {
     let socket: Int32
     var readsSocket = true
-    /// The last read of this call was short.
+    /// The last read from the socket during the current OpenSSL call was short.
     private(set) var isDrained = false
     /// This call's negated errno, or 0.
     private(set) var error = 0
@@ -21,7 +21,8 @@ struct SocketBIO {
         allowanceBytes = 256 << 10
     }
 
-    /// A one-byte record takes 30 bytes.
+    /// Extends the read budget for input that has yielded data. The factor allows for one-byte records, which take 30
+    /// bytes.
     mutating func noteDecrypted(bytes: Int) { allowanceBytes += 32 * bytes }
 
     static func wrap(_ transport: UnsafeMutablePointer<SocketBIO>) throws(TLSFailure) -> OpaquePointer {

@@ -20,7 +20,7 @@ public enum BenchMain {
             }
         }
         do throws(ToolFailure) {
-            // Without this check, the file of an old command line would be taken for the command to measure.
+            // Rejects the former syntax `--json FILE`, because FILE would be taken for the command to measure.
             let namesFile = verb != .compare && arguments.operands.contains { $0 == "-" || $0.hasSuffix(".json") }
             if arguments.has("json"), namesFile || arguments.has("output") {
                 throw BenchOptions.usage("--json prints the report; --json FILE is now --output FILE")

@@ -62,7 +62,7 @@ struct BenchOptionReader {
             for port in value.split(separator: ",", omittingEmptySubsequences: false) {
                 grpcPorts.append(UInt16(try integer(name, String(port), 1...65535)))
             }
-        // ClientSecurity has read these.
+        // The encryption flags are accepted here, but read by `ClientSecurity`.
         default: return SharedFlags.encryption().contains { $0.name == name }
         }
         return true

@@ -184,7 +184,7 @@ public struct BenchOptions: Sendable {
         return takesTurns ? connectionsPerNode : connectionsPerNode * targets.count
     }
 
-    /// Everything but commands and keys.
+    /// A load plan with all options applied, except for the commands and the keys.
     var basePlan: LoadPlan {
         var plan = LoadPlan()
         plan.targets = targets

@@ -40,7 +40,7 @@ final class Request: Sendable {
 final class ConnectionPool: Sendable {
     private struct State {
         var queue: [Request] = []
-        /// The latest one gets the next request, so that sequential calls share a connection.
+        /// The idle threads. The one added last gets the next request, so that sequential calls share a connection.
         var idle: [WakeUp] = []
         var threadCount = 0
         var isClosed = false
@@ -58,7 +58,8 @@ final class ConnectionPool: Sendable {
         self.parent = parent
     }
 
-    /// A pool that keeps the state of its one connection, and never replaces it. Its calls end with this pool's.
+    /// Creates a pool with one connection that keeps its state and is never replaced. Its calls end when this pool
+    /// closes.
     func dedicated() -> ConnectionPool { ConnectionPool(nodes, threadsMax: 1, parent: self) }
 
     private var isClosed: Bool { state.withLock { $0.isClosed } || parent?.isClosed == true }
@@ -134,7 +135,8 @@ final class ConnectionPool: Sendable {
                 state.idle.append(wakeUp)
                 return (nil, state.isClosed)
             }
-            // Only now, so that the caller's next request finds this thread idle.
+            // Finishes the previous request only after marking this thread idle, so that the caller's next request
+            // reuses it.
             if let (request, outcome) = finished.take() { request.finish(outcome) }
             if isClosed { return }
             if let next {

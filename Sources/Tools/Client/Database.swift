@@ -69,7 +69,7 @@ public final class Database: Sendable {
         if !wait.isEmpty {
             _ = try await pool.run(Request(wait, onlyReads: true, timeout: timeout ?? self.timeout))[0].successful()
         }
-        // The pipeline may get another connection, or after a failure another node.
+        // Sends A2.AWAIT again, because the pipeline may get another connection or, after a failure, another node.
         let replies = try await pipeline(wait + commands + [["A2.TOKEN"]], timeout: timeout)
         for case .error(let text) in replies.prefix(wait.count) + replies.suffix(1) {
             throw DatabaseError.outcomeUnknown(text)
@@ -178,7 +178,7 @@ public final class Database: Sendable {
         let replies = try await pipeline([["MULTI"]] + operations.map(Self.words) + [["EXEC"]])
         for reply in replies { _ = try reply.successful() }
         guard let results = replies.last?.elements, results.count == operations.count else { throw Self.unexpected }
-        // Outside a keyspace each operation fails by itself.
+        // Outside a strong keyspace EXEC succeeds but every operation fails, so the first error is thrown.
         if results.allSatisfy({ (try? $0.successful()) == nil }) { _ = try results[0].successful() }
         return try zip(operations, results).map { (operation, reply) throws(DatabaseError) in
             if case .error(let text) = reply { return .failed(text) }

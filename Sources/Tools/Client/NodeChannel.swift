@@ -17,7 +17,8 @@ final class NodeList: Sendable {
 
     var current: Int { preferred.load(ordering: .relaxed) }
 
-    /// Of several threads that find the same node failing, only one moves on.
+    /// Makes the node after `index` the preferred one. If several threads see the same node fail, it advances only
+    /// once.
     func pass(over index: Int) {
         _ = preferred.compareExchange(expected: index, desired: (index + 1) % endpoints.count, ordering: .relaxed)
     }
@@ -35,7 +36,7 @@ final class NodeChannel {
     private let isPoolClosed: () -> Bool
     private var connection: Connection?
     private var nodeIndex = 0
-    /// Nil after a command that may have changed it.
+    /// The connection's read mode; nil after a command that may have changed it.
     private var readMode: ReadMode? = .consistent
     private var hasConnected = false
     private var request: Request?

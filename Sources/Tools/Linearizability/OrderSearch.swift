@@ -58,7 +58,8 @@ public struct OrderSearch {
                 if visited.insert(successor).inserted { stack.append((successor, ordered + 1)) }
                 continue
             }
-            // The stack tries the last one first: the answered call that ended first, and unknown calls only at need.
+            // The stack pops in reverse order: first the answered call that ended first, and unknown calls only if
+            // needed.
             for successor in unknownSteps(from: configuration, before: next.last?.call.endNanoseconds ?? .max)
             where visited.insert(successor).inserted {
                 stack.append((successor, ordered))

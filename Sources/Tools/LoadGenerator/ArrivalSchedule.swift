@@ -55,7 +55,7 @@ struct ArrivalSchedule {
     private(set) var next: Double
     private var random: SeededRandom
 
-    /// `share` of `shares`: fixed arrivals of all of them together are evenly spaced.
+    /// This is schedule number `share` of `shares`. With fixed arrivals, all schedules together are evenly spaced.
     init(_ plan: RatePlan, _ arrival: Arrival, share: Int, of shares: Int, seed: UInt64) {
         steps = plan.steps
         self.arrival = arrival

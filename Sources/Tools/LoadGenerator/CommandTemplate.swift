@@ -9,7 +9,7 @@ public struct CommandTemplate: Sendable, Equatable {
         case key
         /// The number of a key alone, in twelve digits.
         case keyNumber
-        /// The same, but zero if no keys are drawn, because a score must be a number.
+        /// Like `keyNumber`, but zero if no keys are drawn, because a score must be a number.
         case score
         case value
         /// A TTL in seconds.
@@ -57,7 +57,7 @@ public struct CommandTemplate: Sendable, Equatable {
 
     public var usesLifetime: Bool { commands.joined().joined().contains(.lifetime) }
 
-    /// The built-in SET and EXPIRE, for a run with --ttl.
+    /// This template as --ttl changes it: SET gets an EX option, and EXPIRE gets the chosen TTL.
     public var withLifetime: CommandTemplate {
         var changed = self
         if commandNames == ["SET"] { changed.commands[0] += [[.text(Array("EX".utf8))], [.lifetime]] }

@@ -93,7 +93,7 @@ struct LoadConnection: ~Copyable {
     var sequenceReplies = 0
     var sequenceError: String?
     var prologueLeft = 0
-    /// Rendered and not yet handed to the system.
+    /// The number of requests that have been rendered, but not yet given a send time and sent.
     var unmarked = 0
     var database = 0
     var retryAt: Int64 = 0

@@ -72,7 +72,7 @@ public struct LoadPlan: Sendable {
     public var clients = 50
     /// A client has a connection to every target and takes turns.
     public var takesTurns = false
-    /// With it, a client that has all these connections uses the one that serves the key of the request.
+    /// If set, a client that has a connection to every target uses the one that serves the request's key.
     public var routes: SlotRoutes?
     public var pipeline = 1
     /// Nil: until the time is over.
@@ -104,7 +104,7 @@ public struct LoadPlan: Sendable {
 
     /// How long to wait for pending replies after the run ends.
     static let graceNanoseconds: Int64 = 5_000_000_000
-    /// Without any connection for so long, a run ends.
+    /// A run ends once it has had no connection for this time.
     static let outageNanosecondsMax: Int64 = 10_000_000_000
 }
 

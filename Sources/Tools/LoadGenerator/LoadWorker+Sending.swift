@@ -91,8 +91,8 @@ extension LoadWorker {
         pendingTotal += 1
     }
 
-    /// Returns the client's connection that has got the request. While the right one is down, another gets it, so that
-    /// the server's error counts.
+    /// Renders a request into the client's connection to the node that serves its key, and returns that connection. If
+    /// it is down, `free` gets the request, so that the server's error is counted.
     private func renderRouted(_ command: Int, forClientOf free: Int) -> Int {
         unrouted.removeAll()
         renderer.render(command, into: &unrouted)

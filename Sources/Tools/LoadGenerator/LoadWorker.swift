@@ -36,7 +36,7 @@ public final class LoadWorker {
     private let receiveBuffer: UnsafeMutablePointer<UInt8>
 
     var renderer: RequestRenderer
-    /// A request whose connection depends on its key.
+    /// The buffer in which a request is rendered before its key decides which connection gets it.
     var unrouted = ByteBuffer(capacity: 1024)
     let isRouted: Bool
     let isOpen: Bool

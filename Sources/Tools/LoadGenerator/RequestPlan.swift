@@ -314,7 +314,7 @@ struct RequestRenderer: ~Copyable {
 }
 
 extension Optional {
-    /// For the address of allocated memory.
+    /// Unwraps the address of allocated memory, which is never nil.
     @inline(__always)
     fileprivate var unsafelyPresent: Wrapped {
         guard let self else { preconditionFailure("memory without an address") }

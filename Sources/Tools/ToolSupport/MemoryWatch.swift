@@ -17,7 +17,7 @@ public enum MemoryWatch {
             while let group = groups.min(by: { $0.freeBytes < $1.freeBytes }) {
                 let spareBytes = group.freeBytes - marginBytes
                 if spareBytes < 0 { end(in: group) }
-                // Four gigabytes a second would not use up the rest before the next look.
+                // Sleeps for about the time in which allocating 4 GB per second would use up the spare memory.
                 MachineFacts.pause(milliseconds: UInt32(min(max(spareBytes >> 22, 2), 250)))
             }
         }

@@ -32,7 +32,7 @@ public final class NodeProcesses {
 
     deinit { end() }
 
-    /// The user's own settings are meant for other nodes.
+    /// The environment without the user's A2 variables and REDISCLI_AUTH, which are meant for other nodes.
     public static var environment: [String: String] {
         Environment.all.filter { !$0.key.hasPrefix("A2") && $0.key != "REDISCLI_AUTH" }
     }

@@ -11,7 +11,7 @@ public struct Tool {
     public let isQuiet: Bool
     /// For a long run whose standard output is only the JSON document at its end.
     public var printsTextAsError = false
-    /// For a run whose steps are no result.
+    /// If false, `print` prints nothing. For --quiet in a run whose text only reports its steps.
     public var printsText = true
     private let output = Output()
 
@@ -154,7 +154,8 @@ public final class Progress {
 extension Tool {
     public var dataDirectory: String { value("data-dir") ?? Self.configuredDataDirectory ?? Self.defaultDataDirectory }
 
-    /// The default is relative, and the generated unit runs the node in another directory.
+    /// The server's default path is relative, so this also tries the directory in which the generated unit runs the
+    /// node.
     private static var defaultDataDirectory: String {
         let candidates = ["./a2-data", "/var/lib/a2/a2-data"]
         return candidates.first { Files.permissions($0) != nil } ?? candidates[0]

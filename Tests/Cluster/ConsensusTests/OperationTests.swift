@@ -223,7 +223,7 @@ import Testing
         #expect(try cluster.status(at: 1).owner == nil)
         var hasRead = false
         cluster.application.readLocally(cluster.keyspace, at: cluster.world.machine(1)) { hasRead = true }
-        // The first read starts the reload, and a real origin repeats it.
+        // The first read only starts the reload. A real node would repeat the read, so the test does too.
         cluster.world.run(milliseconds: 500)
         cluster.application.readLocally(cluster.keyspace, at: cluster.world.machine(1)) { hasRead = true }
         try cluster.wait(seconds: 1) { hasRead }

@@ -43,7 +43,7 @@ private func frame(writer: UInt8, number: UInt32, count: Int) -> [UInt8] {
     return bytes
 }
 
-/// Runs the body in so many threads of their own and waits for them.
+/// Runs the body on `count` threads, and waits for them.
 private func inThreads(_ count: Int, _ body: @escaping @Sendable (Int) -> Void) {
     let group = DispatchGroup()
     for index in 0..<count {

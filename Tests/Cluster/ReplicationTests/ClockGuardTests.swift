@@ -113,12 +113,12 @@ private func hear(_ guarding: inout ClockGuard, _ ahead: [Int64], second: Int64,
         var guarding = ClockGuard(at(0))
         hear(&guarding, [0, 0, 0], second: 0, now: at(0))
         #expect(isRefused(guarding.verdict(at(1, wall: 601)), "jumped"))
-        // Only those heard since the jump know, and only they count from here on.
+        // Only the peers heard since the jump can confirm the time, so only they count from here on.
         guarding.heard(peer(2), unixMilliseconds: start + 602_000, roundTripMilliseconds: 0, at(2, wall: 602))
         #expect(guarding.verdict(at(2, wall: 602)) == .trusted)
         guarding.heard(peer(3), unixMilliseconds: start + 603_000, roundTripMilliseconds: 0, at(3, wall: 603))
         #expect(guarding.verdict(at(3, wall: 603)) == .trusted)
-        // And where they say that it is wrong, it stays refused.
+        // After another jump, the clock stays refused if the peers say that it is wrong.
         #expect(isRefused(guarding.verdict(at(4, wall: 900)), "jumped"))
         hear(&guarding, [600, 600], second: 4, now: at(4, wall: 900))
         #expect(isRefused(guarding.verdict(at(4, wall: 900)), "jumped"))
@@ -168,7 +168,7 @@ private func hear(_ guarding: inout ClockGuard, _ ahead: [Int64], second: Int64,
         var guarding = ClockGuard(at(0))
         hear(&guarding, [0], second: 0, now: at(0))
         #expect(guarding.verdict(at(0)) == .trusted)
-        // The peer is set back first.
+        // The peer's clock is set back first.
         hear(&guarding, [-3600], second: 1, now: at(1))
         #expect(isRefused(guarding.verdict(at(1)), "ahead"))
         #expect(guarding.verdict(leaseUnixMilliseconds: start + 4000, at(2, wall: -3598)) == .trusted)

@@ -157,7 +157,7 @@ private struct DetectorCluster {
     func cutLink(_ carriesReports: Bool) {
         for count in [3, 4, 12] {
             var cluster = DetectorCluster(count, seed: 3)
-            // Without what heartbeats say of others, probes alone must find it out.
+            // If heartbeats carry no reports about other nodes, probes alone must detect the failure.
             cluster.carriesReports = carriesReports
             cluster.run(3000)
             cluster.cutBoth(1, 2)
@@ -236,7 +236,7 @@ private struct DetectorCluster {
         cluster.paused = []
         cluster.run(6000)
         #expect(cluster.changes.allSatisfy { $0.observer != 1 })
-        // The others had every reason.
+        // The three other nodes were right to declare the paused node dead.
         #expect(cluster.changes(of: 1, to: .dead).count == 3)
         for observer in 2...4 { #expect(cluster.condition(observer, of: 1) == .alive) }
     }
@@ -293,7 +293,8 @@ private struct DetectorCluster {
             #expect(step > 10 || probes.isEmpty)
             asked += probes
         }
-        // Silent for longer than a second at 1.1, then each second: five rounds of three.
+        // Probing starts at 1.1 s, after more than a second of silence, and repeats each second: five rounds of three
+        // probes.
         #expect(asked.count == 15)
         #expect(Set(asked.prefix(10)) == Set((3...12).map { replica($0) }))
     }
@@ -307,7 +308,8 @@ private struct DetectorCluster {
         detector.heard(from: replica(3), incarnation: 7, at(0))
         for step: Int64 in 1...32 { _ = detector.tick(at(step * 100)) }
         #expect(detector.condition(of: replica(3)) == .suspect)
-        // Dead, but of another life: no effect. Of this one: we have waited as well.
+        // A report of death has no effect for an older incarnation. For the current one it counts, as this node has
+        // waited too.
         detector.learn(says(3, 6, .dead), from: replica(2), at(3300))
         _ = detector.tick(at(3300))
         #expect(detector.condition(of: replica(3)) == .suspect)
@@ -321,7 +323,7 @@ private struct DetectorCluster {
         detector.learn(says(3, 8, .alive), from: replica(2), at(3600))
         _ = detector.tick(at(3600))
         #expect(detector.condition(of: replica(3)) == .unreachable)
-        // Ourselves.
+        // Reports about this node itself, which it refutes by raising its incarnation.
         detector.learn(says(1, 0, .dead), from: replica(2), at(3700))
         #expect(detector.incarnation == 1)
         detector.learn(says(1, 1, .suspect), from: replica(2), at(3700))

@@ -1,4 +1,4 @@
-/// Frames as bytes: what is written reads back, and nothing else reads at all.
+/// The encoding of frames: encoded frames decode to the same content, and all other bytes are rejected.
 import A2Base
 import A2CRDT
 import Testing

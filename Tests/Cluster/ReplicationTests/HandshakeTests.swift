@@ -1,4 +1,4 @@
-/// Two nodes introduce themselves; copies, twins and those of other clusters get nowhere.
+/// The handshake between two nodes, which must refuse copies, twins and nodes of other clusters.
 import A2Base
 import Testing
 
@@ -25,7 +25,7 @@ private func acceptor(_ identity: PeerIdentity, protocols: ClosedRange<UInt8> = 
     Handshake(.acceptor, identity: identity, nonce: 22, protocols: protocols)
 }
 
-/// Through bytes and back, as on a link.
+/// Encodes and decodes the message, as a link would.
 private func carried(_ message: LinkMessage) -> LinkMessage? {
     var buffer = ByteBuffer()
     buffer.append(message)
@@ -193,7 +193,7 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
         let refusal = run(&dialling, &accepting).refusal
         #expect(refusal?.code == .otherCluster)
         #expect(refusal?.text.contains("'blue'") == true && refusal?.text.contains("'green'") == true)
-        // The dialler looks for itself, too.
+        // The dialler checks the cluster's name too.
         var another = dialler(try identity(1, cluster: "blue"))
         _ = another.start()
         let challenge = Challenge(protocolVersion: 1, identity: try identity(2, cluster: "green"))
@@ -270,7 +270,7 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
                 : run(&dialling, &accepting, diallerFacts: facts).refusal?.code
         }
         for dials in [true, false] {
-            // The same one again, also under a new replica id: its old connection has died unnoticed.
+            // The same node may link again, also under a new replica id: its old connection has died unnoticed.
             #expect(ending(one, dials: dials) == nil)
             #expect(ending(try identity(1, replica: 257), dials: dials) == nil)
             #expect(ending(try identity(1, incarnation: 5), dials: dials) == .duplicateNode)
@@ -300,11 +300,11 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
         var other = dialler(two)
         var expelled = acceptor(one)
         #expect(run(&other, &expelled, diallerFacts: HandshakeFacts(table: table)).refusal?.code == .expelled)
-        // Under another replica id it is not.
+        // The expelled node is refused under another replica id too.
         var next = dialler(try identity(1, replica: 513))
         var refusing = acceptor(two)
         #expect(run(&next, &refusing, acceptorFacts: HandshakeFacts(table: table)).refusal?.code == .expelled)
-        // With another incarnation it is welcome.
+        // With another incarnation the node is accepted.
         var anew = dialler(try identity(1, incarnation: 8))
         var again = acceptor(two)
         #expect(run(&anew, &again, acceptorFacts: HandshakeFacts(table: table)).refusal == nil)
@@ -345,7 +345,7 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
                     return
                 }
                 #expect(handshake.isOver)
-                // Nothing gets it going again, not even what it had waited for.
+                // A failed handshake accepts no further message, not even the one that it had waited for.
                 for next in all {
                     #expect(Self.code(handshake.receive(next, HandshakeFacts())) == .unexpectedMessage)
                 }

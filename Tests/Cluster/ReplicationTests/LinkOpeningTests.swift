@@ -173,7 +173,7 @@ private func run(
     func relay() {
         let third = LinkPlace(name: "three:16379", socket: "10.0.0.3:16379")
         #expect(run(dialler(), acceptor(place: third)).refusal == .elsewhere)
-        // With NAT the name is right, under another name the connection is.
+        // Either the name or the socket address must match: NAT changes only the address, and an alias only the name.
         #expect(
             run(dialler(), acceptor(place: LinkPlace(name: place.name, socket: "192.168.0.9:16379"))).refusal == nil)
         #expect(run(dialler(), acceptor(place: LinkPlace(name: "other:1", socket: place.socket))).refusal == nil)

@@ -138,7 +138,7 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
         let current = try #require(table.current(replica(3)))
         #expect(current.incarnation == 5 && current.status == .joining && current.epoch == 2)
         #expect(table.replicas == [replica(3)] && table.conflicts.isEmpty)
-        // The old data directory does not come back to life.
+        // The former incarnation, as in an old data directory, is not admitted again.
         let isBack = table.admit(try identity(3, incarnation: 9))
         #expect(!isBack)
         #expect(table.current(replica(3))?.incarnation == 5)
@@ -267,7 +267,7 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
         #expect(missing([says(2, 1, 2, 3)]) == [replica(3)])
         #expect(any([says(2, 1, 2, 3), says(3, 1, 2, 3), says(4, 1, 4, 9)]) == [1, 2, 3].map { replica($0) })
         #expect(missing([says(2, 1, 2, 3), says(3, 1, 2, 3)]).isEmpty)
-        // While this node itself lacks something, it has not acknowledged.
+        // While this node still counts the departed node, its own acknowledgement is missing.
         let waiting = table.missingAcknowledgements(
             ofDeparture: replica(4), own: replica(1), counted: counted + [replica(4)],
             announced: [says(2), says(3)])
@@ -286,10 +286,10 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
         }
         #expect(missing([]) == [1, 2, 3].map { replica($0) })
         #expect(missing([says(1, 1, 2, 4), says(2, 1, 2), says(3, 4)]) == [replica(2)])
-        // Another one that is joining has to know of it, too.
+        // Another joining node has to acknowledge the joiner too.
         #expect(missing([says(1, 4), says(2, 4)]) == [replica(3)])
         #expect(missing([says(1, 4), says(2, 4), says(3, 4)]).isEmpty)
-        // As seen by a member, which counts it as soon as it is in its table.
+        // A member does not wait for itself, because it counts the joiner as soon as that is in its table.
         let seen = table.missingAcknowledgements(
             ofJoiner: replica(4), own: replica(1), announced: [says(2, 4), says(3, 4)])
         #expect(seen.isEmpty)

@@ -6,7 +6,7 @@ import Testing
 
 @testable import A2PeerWire
 
-/// The message with the bytes of its views instead of where they lie.
+/// Describes a message with the contents of its views instead of their addresses.
 private func describe(_ message: LinkMessage) -> String {
     switch message {
     case .frames(let position, let frames): "frames \(position) \(frames.array)"
@@ -147,7 +147,7 @@ extension MessageMaker {
                 == .failure(.tooLarge(length: bytes.count - 12, limit: bytes.count - 13)))
         let check = UInt32.max &* 0x9E37_79B1 ^ 0x6132_6C6B
         let huge: [UInt8] = [0xFF, 0xFF, 0xFF, 0xFF] + (0..<4).map { UInt8(truncatingIfNeeded: check >> ($0 * 8)) }
-        // One turned bit of the length alone shows at once.
+        // A single flipped bit in the length is detected at once, before the body arrives.
         #expect(decode([0xFF, 0xFF, 0xFE, 0xFF] + huge[4...]) == .failure(.checksum))
         #expect(decode(huge) == .failure(.tooLarge(length: 0xFFFF_FFFF, limit: MessageEnvelope.bytesMax)))
         #expect(decode([1, 0, 1]) == .incomplete)
@@ -198,11 +198,11 @@ extension MessageMaker {
         let kept = "a b c" + String(repeating: "語", count: 339)
         #expect(
             decode(buffer.array) == .message("\(LinkMessage.refuse(Refusal(.busy, kept)))", byteCount: buffer.count))
-        // No other sender gets them past the reader.
+        // The reader rejects control characters and invalid UTF-8 from a sender that does not sanitize its text.
         let refuse = MessageKind.refuse.rawValue
         #expect(decode(MessageMaker.envelope([refuse, 0, 1, 10])) == .failure(.malformed(.refuse)))
         #expect(decode(MessageMaker.envelope([refuse, 0, 1, 0xC3])) == .failure(.malformed(.refuse)))
-        // A code of a later version is still a refusal with its text.
+        // An unknown code from a later version still decodes as a refusal with its text.
         let later = decode(MessageMaker.envelope([refuse, 250, 1, 65]))
         #expect(later == .message("\(LinkMessage.refuse(Refusal(.other, "A")))", byteCount: 16))
     }

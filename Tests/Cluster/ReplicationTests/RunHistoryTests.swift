@@ -3,7 +3,7 @@ import A2PeerWire
 import Testing
 
 @Suite struct RunHistoryTests {
-    /// Each pair is the id and the base.
+    /// Each pair is the id and the base of a `DirectoryRun`.
     private static func runs(_ pairs: (UInt64, UInt64)...) -> [DirectoryRun] {
         pairs.map { DirectoryRun(id: $0, baseTick: $1) }
     }
@@ -28,7 +28,7 @@ import Testing
     @Test("A directory diverges where it has missed a fence or a whole run") func diverges() {
         #expect(heard.divergenceTick(from: heard.runs + Self.runs((3, 249), (4, 900))) == 249)
         #expect(heard.divergenceTick(from: Self.runs((1, 0), (3, 50))) == 50)
-        // The original, after its clone has taken over.
+        // The original directory returns after its clone has taken over.
         #expect(heard.divergenceTick(from: Self.runs((1, 0))) == 100)
         let late = Self.record(Self.runs((8, 700)), fence: 800)
         #expect(late.divergenceTick(from: Self.runs((1, 0), (3, 50), (4, 900))) == 50)

@@ -209,7 +209,7 @@ import A2NodeState
             for node in 0..<2 { #expect(absence.run(node, "EXEC") == .array([])) }
         }
 
-        /// The absent member has the key over a link that works in one direction.
+        /// The absent member receives the key over a link that works in one direction only.
         @Test("A write of the absent member that outlives the removal keeps its deadline", arguments: [2, 3])
         func outlivingWrite(members: Int) {
             for (first, write) in [("INCR k", "INCR k"), ("HSET k f v", "HSET k g w")] {

@@ -1,4 +1,4 @@
-/// Others settle by what a node announces: whatever that is, the node still knows it after a crash.
+/// Peers settle their metadata by what a node announces, so the node must still know all of that after a crash.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -22,7 +22,7 @@ import Testing
         return core
     }
 
-    /// With rules left out: fences are not entered into the log, or announced before it is on the disk.
+    /// No fault, then two broken rules: fences are not logged, or they are announced before the log is synced.
     #if DEBUG
         private static let faults: [ReplicatorFaults] = [[], .forgetsFences, .announcesUnsynced]
     #else
@@ -43,7 +43,7 @@ import Testing
         var announced = 0
         var forgotten = 0
         for round in 0..<50 {
-            // Idle now and then, when nothing need be written that says no more than what is.
+            // Some rounds have no write, so that the node is idle and need not log a fence that adds nothing.
             if round % 12 < 7 { _ = core.run(["SET", "k", "\(round)"].map { Array($0.utf8) }) }
             desk.pass(100)
             let tick = UInt64(desk.now - Stamp.epochMilliseconds) << Stamp.counterBits
@@ -63,7 +63,7 @@ import Testing
                 let fencesKept = life.partition(partition).pointee.causal.fences
                 let cutKept = life.partition(partition).pointee.causal.cut
                 let written = core.partition(partition).pointee.versions.stamps.max()?.unixMilliseconds ?? 0
-                // Nothing was written up to there that the disk does not have: then it need not have the fence itself.
+                // The disk need not have the fence itself if it has every write up to that fence.
                 func isKept(_ stamp: Stamp, _ kept: Stamp) -> Bool {
                     kept >= stamp || kept.unixMilliseconds > written
                 }

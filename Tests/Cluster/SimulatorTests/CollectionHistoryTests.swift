@@ -28,7 +28,7 @@ import Testing
         let node = regions.simulation.nodes[0]
         node.executor.rehearsesRollback = false
         regions.run(0, "PING")
-        // In some of so many keys another member has the tag of the empty one.
+        // With this many keys, some contain another member whose hash tag equals that of the empty member.
         for key in 0..<200 {
             for member in (0..<5).map({ "\(key).\($0)" }) + [""] {
                 _ = node.run(["ZINCRBY", "{a}\(key)", "1", member].map { Array($0.utf8) })
@@ -113,7 +113,7 @@ import Testing
     @Test("The sweep for expired fields leaves lists and sorted sets alone")
     func sweepOfFields() {
         var regions = Regions(1)
-        // Where a field has its deadline, this member has the bytes of a negative number.
+        // At the offset where a hash field has its deadline, this member has the bytes of a negative number.
         for command in ["ZADD l 1 éééé", "HSET k a 1 b 2", "HPEXPIRE k 5 FIELDS 1 a"] { regions.run(0, command) }
         regions.run(0, "PING", later: 100)
         sweep(regions, 0)

@@ -11,7 +11,7 @@ import Testing
 @Suite struct LargeRenameTests {
     private static let large = String(repeating: "v", count: 40_000)
 
-    /// Both orders of the two partitions.
+    /// Source and destination names, with their two partitions in both orders.
     private static let names = [["{a}x", "{b}x"], ["{b}x", "{a}x"]]
 
     private func slowMesh() -> DirectedScenario {

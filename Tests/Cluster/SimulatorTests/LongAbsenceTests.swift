@@ -70,7 +70,8 @@ import Testing
         let scenario = withoutThirdNode()
         let rate = 20_000 / Slots.partitionCount + 1
         _ = load(scenario, seconds: 45, keysPerSecond: rate)
-        // The keys of the first ten seconds wait for the member. The others stay for 11 seconds, and until the next sweep.
+        // The keys of the first ten seconds are kept for the absent member. Later ones stay for 11 seconds, plus one
+        // sweep.
         for index in 0..<2 {
             let keyCount = scenario.node(index).core.partition(partition).pointee.keyCount
             #expect(keyCount < (10 + 11 + 3) * rate)

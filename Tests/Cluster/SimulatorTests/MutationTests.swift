@@ -35,8 +35,8 @@
             Issue.record("600 seeds did not notice the absence of: \(rule.name)")
         }
 
-        /// Too rare for chance to find: only one who is no member can lack what a cut covers, and only a remove
-        /// that leaves such dots unnamed depends on it.
+        /// Random schedules rarely need this rule: only a non-member can lack writes that a cut covers, and that
+        /// matters only for a remove that does not list the dots of those writes.
         @Test("A frame waits for what its cut promises", arguments: [false, true])
         func cut(isLeftOut: Bool) {
             var plan = SimulationPlan(members: 2)

@@ -92,7 +92,8 @@ private struct Trio {
         }
     }
 
-    /// A member of a set with one write. Its stamp also decides whether `ResurrectedKeys` exports it in general form.
+    /// The place and stamp of a set member that has exactly one write; nil for any other entry. The stamp also decides
+    /// whether `ResurrectedKeys` exports the member in general form.
     static func member(_ entry: StateEntry) -> (place: CellPlace, stamp: Stamp)? {
         switch entry {
         case .plain(let plain) where plain.place.type == .set: (plain.place, plain.stamp)

@@ -24,8 +24,8 @@
             }
         }
 
-        /// "away" lets eleven seconds pass. "0 fill" makes enough patches of the first byte for packing to be due.
-        /// "pack 0 1" lets these nodes take each other for linked, and exchange frames and heartbeats.
+        /// In the steps, "away" lets eleven seconds pass. "0 fill" makes node 0 patch the first byte until packing is
+        /// due. "pack 0 1" lets these nodes treat each other as connected, and exchange frames and heartbeats.
         static let rules = [
             Rule(
                 "a pack leaves out what others have overwritten", without: .packsOverwritten,

@@ -24,7 +24,7 @@ import Testing
         #expect(peer.lagMilliseconds == nil)
         #expect(9000...10_500 ~= (peer.silentMilliseconds ?? 0), "\(peer)")
         #expect(peer.reason?.hasPrefix("cannot reach the peer at") == true, "\(peer)")
-        // The others know of each other what they did before.
+        // The report on the peer that is still connected is not affected.
         #expect(try self.peer(scenario, 1, of: 0).lagMilliseconds != nil)
     }
 

@@ -4,7 +4,7 @@ import A2Simulator
 import Testing
 
 @Suite struct QuotaCommandsTests {
-    /// "command → texts of the reply", where * stands for all that follows; a number lets so many milliseconds pass.
+    /// Each step is "command → texts of the reply", where * matches the rest, or a number of milliseconds to let pass.
     private static let transcripts = [
         [
             "QUOTASET k 100 60 → OK", "INCR k → 99", "QUOTAGET k → 100 60 99", "GET k → 99", "MGET k → 99",

@@ -45,7 +45,7 @@ import Testing
                 let quota = cluster.pick(world.quotas)
                 let index = cluster.pick(running)
                 switch random.below(quota.rule.kind == .budget ? 14 : 24) {
-                // A budget that was lost with its only node would be a new one.
+                // If the budget was lost with its only node, setting it again would create a new budget.
                 case 0 where quota.rule.kind == .budget && world.call(index, "EXISTS \(quota.name)") != ["1"]: break
                 case 0: world.set(quota, on: index)
                 case 1..<13: world.take(index, quota, 1 + Int64(random.below(3)), waits: cluster.chance(50))
@@ -57,7 +57,7 @@ import Testing
             }
             if cluster.chance(2) { cluster.disturb() }
             if step == 100, seed % 3 == 0, cluster.members.count > 2 {
-                // A node that lives on beyond a cut.
+                // The expelled node keeps running, cut off from the others.
                 world.isolate(cluster.members[1])
                 world.expel(cluster.members[1], by: cluster.members[0])
             }

@@ -106,7 +106,8 @@ final class QuotaWorld {
         call(index, "QUOTASET \(quota.name) \(rule.limit) \(Double(rule.windowMilliseconds) / 1000) \(kind)")
     }
 
-    /// As a loop runs it; nil where the client waits.
+    /// Runs a command as an event loop does. Returns the texts of the reply, nil if the client would have to wait, or
+    /// an empty array if the node is not running.
     @discardableResult
     func call(_ index: Int, _ line: String, _ attempt: QuotaContext.Attempt = .only) -> [String]? {
         guard let node = cluster.slots[index].node, !node.isGivenUp else { return [] }
@@ -150,7 +151,7 @@ final class QuotaWorld {
         }
     }
 
-    /// Again and again for so long.
+    /// Drains the quota on these nodes every `step` milliseconds, until `milliseconds` have passed.
     func drain(_ quota: Quota, on nodes: Int..., for milliseconds: Int64, every step: Int64 = 100) {
         for _ in 0..<milliseconds / step {
             for index in nodes { drain(quota, on: index) }
@@ -204,6 +205,6 @@ final class QuotaWorld {
 
     func book(_ index: Int) -> QuotaBook { scenario.node(index).core.partition(Slots.partition("{a}")).pointee.quotas }
 
-    /// Questions and transfers.
+    /// The number of quota questions and transfers, summed over all members.
     var messageCount: Int { cluster.members.reduce(0) { $0 + book($1).counts.questions + book($1).counts.transfers } }
 }

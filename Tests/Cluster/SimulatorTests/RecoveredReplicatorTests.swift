@@ -134,7 +134,8 @@ import Testing
         #expect(heard.contains(.versions) && heard.contains(.state), "\(heard)")
     }
 
-    /// The peer has nothing of the node's past, and counts it until there is no more time to wait for others.
+    /// The peer reports that it has none of the node's earlier writes. It then sends heartbeats that count the node as
+    /// a member, until the node's time to wait for other peers has run out.
     private static func tell(_ desk: Desk, _ link: Int) {
         desk.reportNothing(link)
         for _ in 0..<6 {
@@ -238,7 +239,7 @@ import Testing
         let from = try desk.becomeWritable().from
         func beat(cut: Stamp, counted: [Replica]) {
             desk.pass(500)
-            // All is on the disk at once.
+            // Makes all of the node's frames durable at once.
             desk.node.core.drainBacklog()
             desk.node.core.node.backlog.log?.noteDurable(upTo: desk.node.core.drainedPosition)
             desk.pass(500)

@@ -187,7 +187,7 @@ import A2NodeState
             }
             let cluster = scenario.cluster
             scenario.pass(8000)
-            // With node 2 away nothing settles, and node 0 cannot be sure of its past.
+            // With node 2 away nothing settles, and node 0 cannot be sure that it has all of its own earlier writes.
             scenario.crash(2)
             scenario.crash(0)
             cluster.slots[0].disk?.isWhole = false

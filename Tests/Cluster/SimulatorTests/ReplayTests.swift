@@ -265,7 +265,7 @@ import Testing
         #expect(entries.count >= 3 && entries.dropLast().allSatisfy(\.continues), "\(entries.map(\.continues))")
         #expect(entries.last?.continues == false)
         #expect(entries.count { $0.content.count > 40_000 } == largeValues)
-        // Peers pass over the marks.
+        // Reading frames for a peer skips the marks that say that an entry continues.
         var position: UInt64 = 0
         var frames = 0
         while let (found, next) = node.readFrames(at: position) {

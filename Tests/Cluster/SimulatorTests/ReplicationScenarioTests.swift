@@ -39,7 +39,8 @@ import Testing
         }
         #expect(scenario.shown("{a}x") == ["'30'"])
         #expect(scenario.sum(\.gaps) == 0)
-        // The backlogs still had it all: acknowledgements said from where.
+        // No state transfer was needed: the backlogs still had every frame, and each stream resumed at its acknowledged
+        // position.
         #expect(scenario.sum(\.statesJoined) == 0)
         #expect(scenario.rest() == [])
     }

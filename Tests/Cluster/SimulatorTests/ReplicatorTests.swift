@@ -23,13 +23,13 @@ final class Desk {
     var monotonic: Int64 = 1000
     var lines: [String] = []
     var dials: [Int] = []
-    /// The table was given to be kept.
+    /// The node has asked for its member table to be saved.
     var hasKeptMembers = false
     /// The node has marked its directory as no longer a copy.
     var isAtHome = false
     /// Whether the node is loading, as recorded on the disk.
     var loading: [Bool] = []
-    /// The names it gave to be kept.
+    /// The replica ids that the node has asked to save as its own, in order.
     var names: [(replica: Replica, isUnsure: Bool)] = []
     private var links = 0
     /// For each channel of a link, the bytes of the incomplete message.
@@ -183,7 +183,7 @@ final class Desk {
                 profile: HandshakeProfile(clusterID: Self.clusterID, horizon: horizon)))
     }
 
-    /// The link of a dial that a peer accepts.
+    /// Completes the node's dial as if the peer had accepted the connection, and returns the link.
     func dialled() throws -> Int {
         links += 1
         network.dialled(target: try takeDial(), link: links, moment)
@@ -204,7 +204,8 @@ final class Desk {
         turn()
     }
 
-    /// Both links, nothing missing, both count each other: the node takes writes.
+    /// Opens both links, reports that no write is missing, and counts both nodes as members, so that the node accepts
+    /// writes.
     func becomeWritable() throws -> (from: Int, to: Int) {
         let from = try linkFrom()
         let to = try linkTo()
@@ -213,7 +214,7 @@ final class Desk {
         heartbeat.counted = [node.replica, peer.replica]
         say(.heartbeat(heartbeat), from)
         turn()
-        // Once more, because it is asked once more.
+        // The node asks for the peer's versions a second time.
         reportNothing(from)
         turn()
         return (from, to)

@@ -24,7 +24,8 @@ import Testing
         return scenario
     }
 
-    /// Passes time until both nodes say that a value is so long; how long that took.
+    /// Lets time pass until the value has `length` bytes on both nodes, for at most a minute. Returns the time that
+    /// this took.
     private func millisecondsUntil(_ key: String, has length: Int, _ scenario: DirectedScenario) -> Int64 {
         let start = scenario.cluster.now
         while scenario.cluster.now - start < 60_000 {

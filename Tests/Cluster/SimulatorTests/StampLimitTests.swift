@@ -25,7 +25,8 @@ import Testing
 
     private static let fences = [1, 2, 3].map { AppliedFence(Replica(node: $0), tick: far($0).tick) }
 
-    /// No clock has moved, no fence, and nothing of the kind is announced.
+    /// Checks that no clock or fence of the node has followed the far stamps, and that the node announces no such
+    /// stamp.
     private func check(_ desk: Desk, _ to: Int, _ location: SourceLocation = #_sourceLocation) throws {
         for _ in 0..<4 { desk.pass(600) }
         let limit = desk.now + desk.node.settings.timing.clockLeadMilliseconds + 1000
@@ -60,7 +61,7 @@ import Testing
                     fenceTick: Self.far(2).tick, unixMilliseconds: desk.now, applied: Self.fences,
                     cut: Self.far(2).asCut, counted: [desk.node.replica, Self.peer]))
         case 2:
-            // The fence that this node promised under its next name, which it may take up.
+            // A fence of the replica id that this node may switch to next.
             let fence = AppliedFence(Replica(rawValue: 257), tick: Self.far(1).tick)
             message = .heartbeat(Heartbeat(unixMilliseconds: desk.now, applied: [fence]))
         default:
@@ -167,7 +168,7 @@ import Testing
         }
         let stamp = Stamp(tick: desk.now(minus: 10).tick, replica: Self.peer)
         var frame = ByteBuffer()
-        // Written by hand: what the codec writes never says this.
+        // The frame is encoded by hand, because the codec never produces such a frame.
         var content = ByteBuffer()
         content.append(UInt8(1 | 4 | 32 | (isDependency ? 1 << 6 : 0)))
         content.append(UInt8(Slots.partition("k")))

@@ -53,14 +53,14 @@ extension Regions {
         }
     }
 
-    /// The members' replies, once for each that differs.
+    /// The distinct replies of the members to a command.
     mutating func answers(_ question: String) -> Set<String> {
         Set((0..<simulation.memberCount).map { run($0, question).leaves.joined(separator: " ") })
     }
 
     mutating func digests() -> Set<String> { answers("A2.DIGEST") }
 
-    /// Snapshots have the same format.
+    /// Joins the state of `origin` into `node`. This also covers snapshots, which have the same format.
     func sendState(from origin: Int, to node: Int) {
         let sender = simulation.nodes[origin]
         let receiver = simulation.nodes[node]

@@ -3,7 +3,7 @@ import A2Base
 
 @testable import A2CRDT
 
-/// Mutations the replicas themselves leave out, beside `Faults`.
+/// The rules that the test's replicas can be made to break, in addition to the merge rules of `Faults`.
 struct ClusterFaults {
     var merging: Faults = []
     /// One record per command instead of one per key and frame.
@@ -21,7 +21,8 @@ struct ClusterFaults {
 struct TestFrame {
     var context: FrameContext
     var records: [[UInt8]]
-    /// For each member the fence up to which the author has everything, its own by its clock among them.
+    /// For each member, the fence up to which the author has all of that member's writes. The author's own fence comes
+    /// from its clock.
     var fences: VersionVector
 }
 
@@ -33,7 +34,7 @@ struct TestNode {
     var keys: [DatabaseKey: KeyState] = [:]
     var receiver = MergeContext()
     var clock = HybridClock()
-    /// Fences go by the clocks of machines, which stamps may lead.
+    /// Fences follow the machines' clocks, whereas stamps may run ahead of those clocks.
     var fences = VersionVector()
     /// The fences up to which each member is known to have everything, and the cut it announced last.
     var known: [Replica: VersionVector] = [:]
@@ -213,7 +214,7 @@ struct TestNode {
             let before = state
             if faults.forgetsSurvivors { state = state.living(at: cut.unixMilliseconds) }
             state.settle(cut)
-            // The keyspace keeps what is plain in its own form, which remembers less.
+            // Imitates the keyspace, which stores a plain value in a compact form with less metadata.
             if let (value, dot, deadline) = state.compact {
                 state = KeyState(value: value, stamp: dot, deadline: deadline, isSettled: dot <= cut)
             }
@@ -268,7 +269,7 @@ struct CRDTCluster {
         write(node, [(key, operation)])
     }
 
-    /// Delivers the next frame of `origin` to `node`, if it fits.
+    /// Delivers the next frame of `origin` to `node`. Returns false if there is none, or if it cannot be applied yet.
     @discardableResult
     mutating func deliver(from origin: Int, to node: Int) -> Bool {
         guard origin != node else { return false }
@@ -304,7 +305,7 @@ struct CRDTCluster {
         for node in nodes.indices { nodes[node].settle() }
     }
 
-    /// The value that every node shows for `key`, and until when.
+    /// The value and the deadline that each node shows for `key`.
     func views(_ key: String, at time: Int64? = nil) -> [String] {
         nodes.map { node in
             let state = node.state(key)

@@ -36,7 +36,7 @@ struct Rule: Sendable, CustomTestStringConvertible {
         cluster.write(0, "k", .set(bytes(""), .at(cluster.now + 1)))
         while cluster.deliver(from: 0, to: 1) {}
         cluster.now += 5
-        // The former value has expired: this clears it, and has no reason to name the increment.
+        // The former value has expired, so this write clears it, and does not list the dot of the increment.
         cluster.write(1, "k", .patch(.append(bytes("1"))))
         cluster.deliver(from: 0, to: 2)
         cluster.deliver(from: 1, to: 2)
@@ -57,7 +57,7 @@ struct Rule: Sendable, CustomTestStringConvertible {
         cluster.deliver(from: 0, to: 1)
         let deadline = cluster.now + 100
         cluster.write(0, "k", .setDeadline(deadline))
-        // One that has not heard of the deadline, and one that has.
+        // Node 1 makes the first increment before it has received the deadline, and the second one afterwards.
         for _ in 0..<2 {
             cluster.write(1, "k", .increment(1))
             cluster.synchronize()

@@ -97,7 +97,8 @@ extension FleetNode {
         partition.pointee.settleTouched(.zero)
     }
 
-    /// The forms settle at different moments, so a state that may have settled is left to the comparison of the views.
+    /// The unsettled writes of each cell. The compact and general forms settle at different moments, so cells that may
+    /// have settled are checked only by comparing the views.
     fileprivate var unsettledValues: [[String]] {
         let cut = partition.pointee.settleCut
         var cells: [[String]] = []

@@ -11,7 +11,7 @@
         let random: SeededRandom
         let time: Int64
 
-        /// The same, however often it is done.
+        /// Drafts the writes from a copy of the generator, so that every call makes the same ones.
         func run(_ bench: PartitionBench) {
             var random = random
             bench.context.pointee.drafts = true

@@ -100,7 +100,8 @@ import Testing
 
     // MARK: eviction
 
-    /// Keys k0…k9, used in that order a minute apart; the odd ones expire, the later the sooner.
+    /// Returns a partition with the keys k0…k9, used in that order a minute apart. The odd ones have deadlines, and a
+    /// higher number expires sooner.
     private func crowd() -> PartitionBench {
         let bench = PartitionBench()
         for number in 0..<10 {

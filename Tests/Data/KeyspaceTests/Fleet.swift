@@ -1,5 +1,5 @@
-/// Replicas of one partition that exchange frames, heartbeats and whole states, beside one that only ever applies
-/// frames and never settles: what that one shows, all must show.
+/// Replicas of one partition that exchange frames, heartbeats and whole states. One more replica, the shadow, only
+/// applies frames and never settles. All replicas must show the same values as the shadow.
 import A2Base
 import A2CRDT
 
@@ -47,7 +47,7 @@ final class FleetNode {
     var partition: UnsafeMutablePointer<Partition> { bench.partition }
     var settles: Bool { members.contains(replica) }
 
-    /// All memory is gone.
+    /// Discards all the node's data, as a restart without a disk does.
     func forget(seed: UInt64) {
         bench = PartitionBench(node: replica.impliedNode, seed: seed)
         bench.partition.pointee.startCounting()
@@ -138,7 +138,8 @@ final class FleetNode {
         return outcome
     }
 
-    /// The same by a `JoinWalk`. `cellsLeft`: what its last step had to join one by one.
+    /// Joins a state in slices, with a `JoinWalk`. `cellsLeft` is the number of cells that the last step had to join
+    /// one by one.
     func walk(_ state: [UInt8], fences: VersionVector, betweenSlices: () -> Void) -> (
         outcome: StateJoinOutcome, cellsLeft: Int
     ) {
@@ -158,7 +159,7 @@ final class FleetNode {
         adopt()
     }
 
-    /// The value that a key shows at a time, and until when.
+    /// The value and the deadline that a key shows at `time`.
     func view(_ key: String, at time: Int64) -> String {
         bench.now = time
         return bench.with(Array(key.utf8)) { handle in
@@ -180,9 +181,9 @@ struct FleetPlan {
     var faults: Faults = []
     /// Whether nodes lose their memory.
     var forgets = true
-    /// Whether whole states go round at all.
+    /// Whether nodes transfer whole states at all.
     var transfers = true
-    /// How often frames are lost and states go round, in a hundred steps.
+    /// The number of steps in a hundred that lose frames or transfer a state.
     var disturbances = 6
     /// Whether the sender writes between the slices of a state.
     var writesBetweenSlices = true
@@ -202,7 +203,7 @@ struct Fleet {
     var lost: [[Int]]
     var nextBeat: [[Int]]
     var speed: [[Int]]
-    /// For each node, its latest frame that a state may have shown some of.
+    /// For each node, the stamp of its latest frame whose writes may have appeared in a transferred state.
     var shown: [Stamp]
     var failures: [String] = []
     var transfers = 0
@@ -210,7 +211,7 @@ struct Fleet {
     var packFrames = 0
     var losses = 0
     private var isQuiet = false
-    /// A state has shown writes that the versions with it do not cover.
+    /// Whether a transferred state has contained writes beyond its version vector.
     private var hasBusyStates = false
     var trace: [String]?
 
@@ -278,7 +279,7 @@ struct Fleet {
         if chance(speed[origin][node]) { deliver(from: origin, to: node) }
     }
 
-    /// The next frame or heartbeat. Returns whether something was taken in.
+    /// Delivers the next frame or heartbeat of `origin` to `node`. Returns whether the node accepted one.
     @discardableResult
     mutating func deliver(from origin: Int, to node: Int) -> Bool {
         guard origin != node else { return false }
@@ -298,7 +299,8 @@ struct Fleet {
         case .applied: return true
         case .waitsForCut: return false
         case .gap where frames[next].prev == applied && node != shadow:
-            // Dependencies that cannot be resolved: a state has to do it.
+            // The frame's dependencies cannot be resolved, so it counts as lost until a state transfer brings its
+            // writes.
             lost[origin][node] = next + 1
             return false
         default:
@@ -409,8 +411,8 @@ struct Fleet {
         }
     }
 
-    /// Nodes that have applied the same writes show the same values, unless a state has shown one of them more than
-    /// that.
+    /// Nodes that have applied the same writes must show the same values, unless one of them has got further writes
+    /// from a state.
     private mutating func compare(_ left: Int, _ right: Int) {
         let versions = [left, right].map { nodes[$0].partition.pointee.versions }
         let isAhead = shown.contains { !versions[0].covers($0) }
@@ -423,13 +425,14 @@ struct Fleet {
         Self.keys.flatMap { key in [0, 20, 100_000].map { nodes[node].view(key, at: now + 10 + $0) } }
     }
 
-    /// A node loses everything, and learns its own past from all others before it writes again.
+    /// The node loses all its data, and fetches its own earlier writes from all other nodes before it writes again.
     mutating func forget(_ node: Int) {
         let replica = nodes[node].replica
         func known(_ other: Int) -> Stamp { nodes[other].partition.pointee.versions[replica] }
         let others = (0..<plan.members).filter { $0 != node }
         let latest = others.map(known).max() ?? .zero
-        // Frames go out before the end of a state whose later slices show what they did.
+        // Skips losses that cannot happen: a node sends its frames before the end of any state that contains their
+        // writes.
         if known(shadow) > latest || shown[node] > latest { return }
         // Writes that no peer has received are lost.
         nodes[node].sent.removeAll { $0.stamp > latest }
@@ -445,7 +448,7 @@ struct Fleet {
         if nodes[node].partition.pointee.latestOwnStamp != latest {
             failures.append("\(node) knows \(nodes[node].partition.pointee.latestOwnStamp) of itself, not \(latest)")
         }
-        // A promise that was heard binds the replica that made it.
+        // A fence that any other node has received still binds the replica after the loss.
         for other in others { nodes[node].partition.pointee.causal.raiseFence(tick: nodes[other].fences[replica].tick) }
         nodes[node].partition.pointee.causal.raiseFence(tick: nodes[shadow].fences[replica].tick)
     }

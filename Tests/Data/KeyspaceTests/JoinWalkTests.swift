@@ -40,7 +40,7 @@ import Testing
     @Test("The last step costs what differs, and readers see nothing before it")
     func lastStep() {
         let nodes = pair([])
-        // A new or deleted set leaves the cell with its birth.
+        // When the set is created or deleted, one cell is left for the last step: the one that records the set's birth.
         let steps = [(0..<200, true, 1), (200..<203, false, 3), (100..<300, true, 1), (0..<0, true, 1)]
         for (time, (members, anew, cellsLeft)) in steps.enumerated() {
             fill(nodes[0], members, anew: anew, at: Int64(time))

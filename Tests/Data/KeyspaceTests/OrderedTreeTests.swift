@@ -39,7 +39,8 @@ import Testing
             let names = Names()
             var tree = OrderedTree()
             var expected: [OrderedItem] = []
-            // Ends, as of a queue, and any place in turns.
+            // The tree grows and shrinks alternately. Some seeds use its ends, as a queue does, and others use any
+            // position.
             for step in 0..<countMax * 4 {
                 let isGrowing = step / countMax % 2 == 0
                 if expected.isEmpty || random.below(100) < (isGrowing ? 80 : 25) {
@@ -87,7 +88,7 @@ import Testing
 }
 
 extension [OrderedItem] {
-    /// The number of elements before the first for which this does not hold.
+    /// The index of the first element for which `isBefore` is false, or `count` if there is none.
     fileprivate func partition(_ isBefore: (OrderedItem) -> Bool) -> Int { firstIndex { !isBefore($0) } ?? count }
 }
 

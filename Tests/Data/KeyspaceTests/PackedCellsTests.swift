@@ -17,7 +17,7 @@ private struct ModelCell: Equatable {
 }
 
 extension ModelCell {
-    /// Through an entry, as export and unpacking see the cell.
+    /// Reads the cell through an `Entry`, as export and unpacking do.
     init(_ cell: PackedCell) {
         self.init(name: cell.name.array)
         cell.withEntry {
@@ -207,7 +207,7 @@ private struct Fuzzer: ~Copyable {
         bytes.withView { cells.decodeClosed($0, entryStamp: stamp, hasValues: type != .set) }
     }
 
-    /// A stamp rises only to a settled one of its own replica.
+    /// Calls `shareStamps`, and checks that a cell's stamp can only rise to a settled stamp of the same replica.
     mutating func share() throws {
         guard type == .set, cells.isSmall else { return }
         let cut = choose(model).stamp

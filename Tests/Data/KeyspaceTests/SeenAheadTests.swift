@@ -39,7 +39,8 @@ private enum Removal: CaseIterable {
 }
 
 @Suite struct SeenAheadTests {
-    /// The second node has a state of the first that shows what `write` did after the state's head.
+    /// Returns nodes of which the second has joined a state of the first. `write` runs after the state's head is
+    /// written, so the state contains writes beyond its version vector.
     private func nodes(_ faults: Faults = [], cells: Int = 1, _ write: (FleetNode) -> Void) -> [FleetNode] {
         let nodes = pair(faults)
         nodes[0].set("gone", "x", 1)

@@ -1,6 +1,6 @@
-/// The in-place path with peers, compact counters and records merged from their bytes, leaves what the
-/// general form leaves. Three clusters run the same schedule: one as shipped, one with every write drafted, and one where
-/// nothing but the general rules is used.
+/// With peers, the in-place path (compact counters, and records merged directly from their bytes) must give the same
+/// state as the general form. Three clusters run the same schedule: one as shipped, one with every write drafted, and
+/// one that uses only the general rules.
 import A2Base
 import A2CRDT
 import A2TestSupport
@@ -55,7 +55,8 @@ private final class Member {
 
     func take(_ frame: FrameContext, _ records: [UInt8]) -> MergeOutcome { bench.receive(frame, records) }
 
-    /// The same states, whenever they settled and whether a read has freed what had expired.
+    /// The key's state in a normal form, which does not depend on when it settled or on whether a read has freed
+    /// expired content.
     func state(_ name: [UInt8]) -> KeyState {
         var state = bench.with(name) { $0.state }
         state.settle(partition.pointee.settleCut)
@@ -155,7 +156,7 @@ extension Partition {
             let what: String
             switch choice.random.below(20) {
             case 0:
-                // Everything everywhere: what has been written up to now is stable.
+                // Delivers all frames to all members, so that every write so far becomes stable.
                 for from in 0..<memberCount {
                     for to in 0..<memberCount where to != from {
                         for cluster in clusters {

@@ -1,4 +1,4 @@
-/// A state adds up to what the partition it was taken of adds up to.
+/// The digest of an exported state equals the digest of the partition from which it was taken.
 import A2Base
 import A2CRDT
 import Testing

@@ -25,7 +25,7 @@ private let start = PartitionBench.start
             slices += 1
             if isLast { break }
         }
-        // One bucket more than wanted.
+        // A slice may exceed the requested size by one bucket.
         #expect(slices > 20 && longest < 100_000, "\(slices) slices, the longest of \(longest) bytes")
         #expect(nodes[1].join(state.array, fences: nodes[0].fences) == .joined(keysChanged: 200))
     }
@@ -103,8 +103,8 @@ private let start = PartitionBench.start
         #expect(nodes[0].partition.pointee.settleCut == cut(90))
     }
 
-    /// The receiver has settled nothing, and came back from a crash with fences that lie before the sender's settle cut:
-    /// but it has all that went into what has settled of this key.
+    /// The receiver has settled nothing, and came back from a crash with fences that lie before the sender's settle
+    /// cut. It nevertheless has every write that went into the sender's settled value of this key.
     @Test("Writes that only one side has settled count as the same history", arguments: [false, true], [40, 60])
     func onePast(isFaulty: Bool, fenceAt: Int64) {
         let nodes = pair(isFaulty ? .joinIgnoresPast : [])
@@ -163,8 +163,8 @@ private let start = PartitionBench.start
         return Stamp(tick: sinceEpoch << Stamp.counterBits, replica: replica)
     }
 
-    /// The receiver has settled nothing, and has never heard of the name under which the sender has written since: that
-    /// lies above the cut that it had.
+    /// The receiver has settled nothing, and does not know the new replica id under which the sender has written since.
+    /// The writes under that id lie above the cut that the receiver had.
     @Test("Settled writes count as the same history for a node that had the cut, also if the other has a new name")
     func onePastUnderNewName() {
         let nodes = pair()
@@ -215,8 +215,8 @@ private let start = PartitionBench.start
         }
     }
 
-    /// A node that comes back empty meets one that has settled, and one that has not heard of it since: the fence of
-    /// its own former life is all that says that the one had what the other has.
+    /// A node restarts empty, and joins the states of two peers, of which only one has settled. Only the fence of the
+    /// node's own former run proves that the settled peer had the writes that the other peer has.
     @Test("A node that comes back empty learns up to where the others have all of its former life")
     func formerFence() {
         let nodes = pair()
@@ -228,7 +228,7 @@ private let start = PartitionBench.start
         nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: fences)
         nodes[0].settle()
         nodes[2].partition.pointee.adopt(cut: .zero, settleCut: .zero, fences: fences)
-        // Both have news that the other has not.
+        // Each of the two peers gets a write that the other lacks.
         nodes[2].change("s", adds: "z", 65)
         nodes[1].set("other", "1", 70)
         #expect(nodes[0].receive(nodes[1].sent[0], start + 71) == .applied)
@@ -241,8 +241,8 @@ private let start = PartitionBench.start
         #expect(life.sent.count == 1 && life.partition.pointee.momentMilliseconds > start + 60)
     }
 
-    /// A peer patches what has settled there, and so says what it had become: here it has not settled, because
-    /// a walk over the partition has already recorded which writes its state covers.
+    /// A peer patches a value that it has settled, so its patch names the settled value. The receiver has not settled
+    /// that value, because a walk over its partition has already recorded which writes the exported state covers.
     @Test(
         "A write that settles under a peer's patch while a state is walked is not repeated by later frames",
         arguments: [false, true])
@@ -297,12 +297,12 @@ private let start = PartitionBench.start
         #expect(nodes[1].shown("new") == "'3' until -")
     }
 
-    /// The sender has deleted a key, and then heard of an increment older than that: its stamp is one that the receiver
-    /// knows, and says nothing of the delete, of which the receiver does not know.
+    /// The sender deletes a key, and then receives an older increment, which brings the key back. The key's stamp is
+    /// now one that the receiver knows, so it does not reveal the delete, which the receiver lacks.
     @Test("A key that came back after a delete goes whole to a peer that lacks the delete", arguments: [0, 1])
     func returned(relays: Int) {
         let nodes = pair()
-        // A plain value: of a counter resets would stay, under the stamp of the delete.
+        // The key starts as a plain value. Deleting a counter would leave resets that carry the stamp of the delete.
         nodes[0].set("k", "3", 1)
         nodes[2].increment("k", 10, 5)
         nodes[0].set("other", "x", 6)
@@ -321,8 +321,8 @@ private let start = PartitionBench.start
         #expect(nodes[1].shown("k") == "'10' until -")
     }
 
-    /// The write that took the last of two values was older than the remove that had taken the other: the key has gone
-    /// under the later of the two stamps, and the receiver knows all but that remove.
+    /// Two removes each delete one of a key's two values, and the older remove is applied last. The key must count as
+    /// removed at the later stamp, because the later remove is the only write that the receiver lacks.
     @Test("A key that came back after losing more than its last goes whole to a peer that lacks that")
     func returnedAfterSeveral() {
         let nodes = pair()
@@ -345,8 +345,8 @@ private let start = PartitionBench.start
         #expect(nodes[1].shown("k") == "'b' until -")
     }
 
-    /// A state has said that its sender removed the key. The sender had not seen the value here, and what it had
-    /// removed was never here: nothing changes. But another node has both.
+    /// Node 1 joins a state whose sender has removed the key. Nothing changes, because the sender had not seen node 1's
+    /// write, and node 1 never had the removed one. Node 0 has both writes, and must learn of the removal from node 1.
     @Test("A state's removal from a surviving key reaches the peers that have the removed write")
     func removedElsewhere() {
         let nodes = pair()
@@ -362,8 +362,8 @@ private let start = PartitionBench.start
         #expect(nodes[0].shown("k") == "'a' until -")
     }
 
-    /// A remove that came ahead of all it removes finds no key, and leaves no trace but what refuses those. Then a write
-    /// that it had not seen makes the key.
+    /// A remove arrives before the writes that it removes. It finds no key, and leaves only the metadata that rejects
+    /// those writes later. Then a write that the remove had not seen creates the key.
     @Test("A remove that found nothing goes to a peer that has what it removes", arguments: [false, true])
     func removedAhead(flushes: Bool) {
         let nodes = pair()
@@ -407,7 +407,7 @@ private let start = PartitionBench.start
         #endif
     }
 
-    /// The sender has applied a remove of a write that has come to neither of the two.
+    /// The sender has applied a remove, but the removed write has reached neither the sender nor the receiver.
     @Test("A write that the sender removed before its arrival never appears", arguments: [false, true])
     func pending(isFaulty: Bool) {
         #if DEBUG

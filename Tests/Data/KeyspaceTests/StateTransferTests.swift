@@ -67,7 +67,7 @@ import Testing
     }
 
     #if DEBUG
-        /// Rules that chance seldom needs: each with seeds that do.
+        /// Rules that random schedules seldom need, each with seeds that do need it.
         private static let rules: [(name: String, faults: Faults, seeds: Range<UInt64>)] = [
             ("versions rise after the keys", .joinRaisesEarly, 0..<40),
             ("what the sender does not have goes", .joinKeepsAbsent, 0..<150),

@@ -13,7 +13,7 @@ struct CrashTests {
         let disk = SimDisk(seed: random.next())
         var life = StoredLife(disk: disk, model: StorageModel(), random: SeededRandom(seed: random.next()))
         life.faults = faults
-        // A stale batch needs one of its length before it.
+        // A stale batch can be read again only after a new batch of the same length, so all batches get one size.
         if faults.contains(.tailKept) { life.sizes = [40] }
         for number in 0..<lives {
             disk.syncLies = syncLies

@@ -46,7 +46,8 @@ struct DamageTests {
         return small
     }
 
-    /// Nil when what is read is right; the error when damage is seen; throws when something wrong is read.
+    /// Reads the log. Returns nil if the contents are right, the storage error if damage is detected, and the error
+    /// "WRONG" if wrong or too few contents are read without an error.
     static func readLog(
         _ small: Small, durable: UInt64? = nil, faults: StorageFaults = []
     ) throws -> StorageError? {
@@ -98,7 +99,7 @@ struct DamageTests {
                 }
             }
         }
-        // All of what was synced, in each of three bits: headers and contents.
+        // Three bit flips must have been detected for every synced byte, in headers as well as in contents.
         #expect(seen > 3 * Int(small.durable))
     }
 

@@ -1,5 +1,5 @@
-/// Readers on files that something has chewed on: no crash, no hang, no memory beyond the file's size, and never a
-/// value that was not written. A2_SECONDS makes it longer.
+/// Readers of damaged files must not crash, hang, use memory beyond the file's size, or return a value that was not
+/// written. A2_SECONDS extends the run.
 import A2Base
 import A2OS
 import A2Simulator
@@ -75,7 +75,8 @@ struct FuzzTests {
         if Search.seconds != nil { print("\(runs) mutated files, \(refusals) refused") }
     }
 
-    /// Everything that reads, and what each may answer. Returns whether something was refused.
+    /// Runs every reader, and checks that none returns data that was not written. Returns 1 if any reader failed, and 0
+    /// otherwise.
     private static func readAll(_ small: DamageTests.Small, isUnchanged: Bool, _ place: String) throws -> Int {
         let log = try DamageTests.readLog(small)
         #expect(log?.errno == nil, "\(place): a log that was never written")

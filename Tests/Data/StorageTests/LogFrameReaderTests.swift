@@ -22,7 +22,7 @@ private func frame(_ tick: UInt64, _ replica: Replica, records: Int = 20, isLarg
     return head.array + bytes
 }
 
-/// A log that is being written, and what of it is a peer's.
+/// A log that is being written. `expected` collects the frames that a peer must get from it.
 private final class Writing {
     let directory: DataDirectory
     var writer: LogWriter

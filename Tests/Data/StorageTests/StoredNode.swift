@@ -13,9 +13,9 @@ struct StorageModel {
 
     /// All that may still be in the log, oldest first.
     var batches: [Batch] = []
-    /// Up to here it must be.
+    /// The position up to which the log must survive a crash.
     var durable: UInt64 = 0
-    /// Nothing before is asked for any more.
+    /// The position before which the log is no longer needed.
     var first: UInt64 = 0
     var leaseKept: UInt64 = 0
     var leaseTried: UInt64 = 0
@@ -45,7 +45,8 @@ struct StoredLife {
     /// Sizes that let a stale batch fit after a new one.
     var sizes = [40, 40, 40, 200, 700]
 
-    /// Runs until something ends it; throws `Broken` when a promise was, and whatever error storage had otherwise.
+    /// Runs one life for up to `steps` steps. Throws `Broken` if storage breaks a promise, and passes on any error of
+    /// storage.
     mutating func run(steps: Int) throws {
         let directory = try DataDirectory(Self.path, on: disk, for: .serving(processIdentifier: 1))
         var identity: IdentityFile
@@ -94,7 +95,8 @@ struct StoredLife {
         model.snapshotTried = nil
     }
 
-    /// A prefix of what was appended, with all that was synced, and nothing else from now on.
+    /// Checks that the recovered log is a prefix of the appended batches and includes all synced ones. Then drops the
+    /// lost batches from the model.
     private mutating func check(_ log: RecoveredLog) throws {
         var found: [StorageModel.Batch] = []
         log.forEachBatch { found.append(StorageModel.Batch(position: $0.position, content: $0.content.array)) }
@@ -144,7 +146,7 @@ struct StoredLife {
             content.append(littleEndian: model.counter)
             content.append([UInt8](repeating: UInt8(truncatingIfNeeded: model.counter), count: bytes - 8))
         }
-        // From here on it may be on disk, whatever is answered.
+        // The batch may reach the disk even if `append` fails, so the model gets it first.
         model.batches.append(StorageModel.Batch(position: writer.endPosition, content: content.array))
         do {
             try writer.append(content.view, entryCount: count, unixMilliseconds: 0)

@@ -39,7 +39,7 @@ struct WriteAheadTests {
         #expect(with - without > 1 && with - without <= 4)
         for path in plain.paths where path.contains("log/") && !path.hasSuffix("/synced") {
             #expect(ahead.bytes(of: path)?.count == Self.segmentBytes, "\(path)")
-            // Without the bytes in the message.
+            // Compared outside `#expect`, so that a failure does not print the files' bytes.
             let isSame = ahead.bytes(of: path) == plain.bytes(of: path)
             #expect(isSame, "\(path)")
         }

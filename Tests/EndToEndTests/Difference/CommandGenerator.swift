@@ -12,7 +12,8 @@ struct CommandGenerator {
         var command: Command
         var comparison: Comparison = .exact
         var isTied = false
-        /// A word more or less would make it something that the servers answer differently.
+        /// The generator must not mutate the command, because the servers would answer it differently with a word more
+        /// or less.
         var staysAsItIs = false
     }
 

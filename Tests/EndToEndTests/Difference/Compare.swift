@@ -50,7 +50,7 @@ func difference(
 }
 
 extension Comparison {
-    /// Equal replies may still need looking at.
+    /// Whether the replies need further checks even when they are equal.
     fileprivate var looksInside: Bool {
         switch self {
         case .payload, .transaction: true
@@ -64,7 +64,7 @@ private func canonicalOrder(_ replies: [Reply]) -> [String] { replies.map(\.desc
 
 private func sameElements(_ expected: Reply, _ actual: Reply) -> String? {
     guard expected.typeName == actual.typeName else { return "different types" }
-    // One element by chance.
+    // A reply that is not an array is one randomly chosen element, which may differ.
     guard let left = expected.elements, let right = actual.elements else { return nil }
     return canonicalOrder(left) == canonicalOrder(right) ? nil : "different elements"
 }

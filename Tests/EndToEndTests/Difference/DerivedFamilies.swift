@@ -1,4 +1,4 @@
-/// Places, estimates and sorted copies: what is made of other types.
+/// Geo commands, HyperLogLogs and SORT: the commands that are built on other types.
 import A2Base
 
 let geoFamilies: [CommandFamily] = [
@@ -60,7 +60,7 @@ extension CommandGenerator {
         return extras
     }
 
-    /// With an order, because that of neighbouring cells is free where no order is asked for.
+    /// Always asks for ASC or DESC, because otherwise the order of results from neighbouring cells is unspecified.
     private mutating func order() -> [Command] {
         [words(choose(["ASC", "DESC"]))]
             + (chance(30) ? [words(choose(["COUNT 1", "COUNT 3", "COUNT 0", "COUNT"]))] : [])

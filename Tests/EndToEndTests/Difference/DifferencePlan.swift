@@ -26,7 +26,8 @@ struct DifferencePlan {
             only: only, seconds: seconds)
     }
 
-    /// The steps of a batch that are asked for. What waits for another step comes with it or not at all.
+    /// The steps of a batch whose commands are in `only`; all steps if it is nil. A step that depends on another is
+    /// kept or dropped with it.
     static func allowed(_ batch: [Step], only: Set<String>?) -> [Step] {
         guard let only else { return batch }
         let isAllowed = { (step: Step) in
@@ -82,7 +83,7 @@ struct DifferenceSummary {
     var commands = 0
     var findings: [Finding] = []
     var lastDigitDifferences = 0
-    /// Commands of the foundation that never got an answer other than an error.
+    /// The known commands that got no reply other than an error in any of the runs.
     func unanswered(_ runs: [DifferenceRun]) -> [String] {
         knownCommands.map { $0.name.split(separator: "|").joined(separator: " ") }.filter { name in
             // Containers are counted by subcommand; REPLY is silent; DEBUG and FREQ are refused by default.
@@ -96,7 +97,7 @@ struct DifferenceSummary {
 extension DifferenceRun {
     /// Steps between two fresh starts: long enough for state to build up, short enough to replay.
     private static let segmentSteps = 6_000
-    /// A run that found this much has said enough.
+    /// The number of findings after which a run stops.
     static let enoughFindings = 12
 
     /// Runs one seed to its number of commands.
@@ -126,7 +127,8 @@ extension DifferenceRun {
                     try record(found, history: history, seed: seed, played: played, into: &summary)
                     break
                 }
-                // The values may differ in a digit now, which later commands would show as something else.
+                // The two servers' data may differ now, which would make later commands fail misleadingly, so the
+                // segment ends.
                 if lastDigitDifferences + intendedRefusals > apart { break }
             }
             played += history.count

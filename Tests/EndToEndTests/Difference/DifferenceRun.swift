@@ -1,4 +1,4 @@
-/// Plays steps on both servers and says where their replies part.
+/// Plays steps on both servers, and reports where their replies differ.
 import A2TestSupport
 
 struct Mismatch {
@@ -21,7 +21,7 @@ final class DifferenceRun {
     /// Per command, how many replies of the oracle were errors and how many were not: a generator that only
     /// provokes errors compares little.
     private(set) var coverage: [String: (answers: Int, errors: Int)] = [:]
-    /// Comparisons of what each connection has queued in its transaction, or nil outside.
+    /// For each connection, the commands queued in its transaction; nil outside a transaction.
     private var transactions: [[QueuedCommand]?] = [nil, nil]
 
     init(oracle: Endpoint, subject: Endpoint) {
@@ -283,7 +283,8 @@ private struct Watch {
     private var keys: Set<[UInt8]> = []
     private var hasBitsWritten = false
 
-    /// `isOwn`: the connection has sent it, and it was taken.
+    /// Updates the watch for a command. `isOwn` means that the watching connection sent it, and that the server
+    /// accepted it.
     mutating func note(_ command: Command, isOwn: Bool) {
         switch String(decoding: command.first ?? [], as: UTF8.self).uppercased() {
         case "WATCH" where isOwn: keys.formUnion(command.dropFirst())

@@ -12,7 +12,7 @@ extension CommandGenerator {
 
     mutating func key() -> [UInt8] {
         if chance(12) { return choose(CommandGenerator.oddKeys) }
-        // The lower of two: some keys are much more popular than others.
+        // Takes the lower of two random indices, so that some keys are much more popular than others.
         let count = CommandGenerator.plainKeys.count
         return CommandGenerator.plainKeys[min(random.below(count), random.below(count))]
     }

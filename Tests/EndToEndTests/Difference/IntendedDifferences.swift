@@ -7,7 +7,8 @@ struct IntendedDifference: Sendable {
     let commands: String
     let difference: String
     let reason: String
-    /// Which pairs of replies it excuses; by default none, since a comparison or the generator sees to it.
+    /// Returns whether this difference excuses a pair of replies. By default it excuses none, because a comparison or
+    /// the generator already avoids the mismatch.
     var allows: @Sendable (_ command: Command, _ expected: Reply, _ actual: Reply) -> Bool = { _, _, _ in false }
 
     static let all: [IntendedDifference] = [

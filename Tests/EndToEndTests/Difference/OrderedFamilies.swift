@@ -67,13 +67,13 @@ let sortedSetFamilies: [CommandFamily] = [
         return words("ZINTERCARD") + [$0.number(keys.count)] + keys
             + words($0.choose(["", "LIMIT 1", "LIMIT 0", "LIMIT -1", "LIMIT"]))
     },
-    // All members have the same score: only then a range of names says anything.
+    // All members have the same score, because a lexicographical range is defined only then.
     .unchanged(20) { $0.nameRange() },
     .compared(5, .shape) { words("ZSCAN") + [$0.key()] + words("0 COUNT 100000") },
 ]
 
 extension CommandGenerator {
-    /// Few, so that they meet.
+    /// Draws from few values, so that commands often name the same element.
     fileprivate mutating func element() -> [UInt8] {
         switch random.below(20) {
         case 0: value()

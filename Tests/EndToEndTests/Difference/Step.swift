@@ -16,7 +16,8 @@ struct Step: Sendable {
     var connection: Int
     /// Steps of one batch on one connection go out in one write.
     var batch: Int
-    /// Goes or stays with the step before it when a sequence is shrunk: what makes that step's outcome certain.
+    /// When a sequence is shrunk, this step is kept or dropped with the previous one, whose outcome it makes
+    /// deterministic.
     var isTiedToPrevious = false
 }
 

@@ -75,7 +75,7 @@ extension EndToEnd {
             try run("SET s[:a 2 PXAT 99999999999999", "SADD s[:set y", "PEXPIRE s[:gone 1", "HSET s[:h g 2")
             try expect("PEXPIRETIME s[:a", "99999999999999")
             try expect("HGET s[:h g", "2")
-            // Four, and one from the wait for each node.
+            // Four keys remain from this test, and waiting for the nodes has written one key on each.
             try expect("DBSIZE", "6")
             try run("A2.KEYSPACE OWNER s 2", "SADD s[:set z")
             try expect("SCARD s[:set", "3")

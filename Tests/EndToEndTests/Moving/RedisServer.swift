@@ -110,7 +110,7 @@ struct RandomWrites {
     private let wanted: Set<String>
     private let isForRedis: Bool
 
-    /// `client` says which commands write.
+    /// Asks `client` for the list of write commands, and generates all of them except `unwanted`.
     init(seed: UInt64, asking client: RESPClient, except unwanted: Set<String> = []) throws {
         generator = CommandGenerator(seed: seed)
         let writing = try client.call("COMMAND", "LIST", "FILTERBY", "ACLCAT", "write").leaves

@@ -24,7 +24,7 @@ final class FilledNode {
         "APPEND {a}s more", "INCR {a}n", "EXPIRE {a}l 60", "HINCRBY {a}h a 2", "ZINCRBY {a}z 1 a", "XADD {a}x 2-1 b 2",
         "XREADGROUP GROUP g c COUNT 1 STREAMS {a}x >", "JSON.ARRAPPEND {a}j $.a 4",
     ]
-    /// By the reply to TYPE. K stands for the key.
+    /// The commands that read a key, by the key's reply to TYPE. K stands for the key.
     private static let reads: [String: [String]] = [
         "string": ["GET K", "PFCOUNT K"], "list": ["LRANGE K 0 -1", "LINDEX K -1"], "set": ["SMEMBERS K"],
         "hash": ["HGETALL K", "HTTL K FIELDS 1 a"], "zset": ["ZRANGE K 0 -1 WITHSCORES", "ZRANK K a"],
@@ -67,7 +67,7 @@ final class FilledNode {
         return bytes.array
     }
 
-    /// Joins a state as if a peer had sent it, whose stamps may be a minute ahead.
+    /// Joins a state as if a peer had sent it, and accepts stamps up to a minute ahead. Returns whether it was joined.
     func join(_ state: [UInt8]) -> Bool {
         let limit = Self.stamp(at: core.now + 60_000, of: core.replica)
         let outcome = state.withView {

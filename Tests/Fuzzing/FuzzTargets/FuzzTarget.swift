@@ -23,7 +23,8 @@ public enum FuzzTarget: String, CaseIterable, Sendable {
     /// Requests, JSON paths and queries.
     case parsers
 
-    /// Returns what is wrong, unless that is a trap.
+    /// Runs the target on the input. Returns a description of the failure, or nil if there is none. A trap ends the
+    /// process.
     public func run(_ input: [UInt8]) -> String? {
         switch self {
         case .merges: Self.merge(input)
@@ -175,7 +176,7 @@ extension FuzzTarget {
         return node.run("RESTORE {a}k 0 K", key: payload.array).isError ? nil : node.check()
     }
 
-    /// a2 writes few of the encodings, so the others begin with their type alone.
+    /// Dumps of the filled node's keys. a2 writes few of the encodings, so the seeds for the others are made by hand.
     private static var payloadSeeds: [[UInt8]] {
         let node = FilledNode()
         let dumps = FilledNode.keys.compactMap { key -> [UInt8]? in

@@ -95,7 +95,7 @@ struct DigestTests {
         #expect(
             sum((0..<64).map { harness.text("A2.DIGEST", "\(partition)", "\($0)") })
                 == sum([harness.text("A2.DIGEST", "\(partition)")]))
-        // All of them at once are the same.
+        // Asking for all digests in one command gives the same as asking for each.
         func all(_ count: Int, _ ask: (Int) -> String) -> String {
             "*\(count) " + (0..<count).map(ask).joined(separator: " ")
         }

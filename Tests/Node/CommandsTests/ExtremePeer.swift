@@ -16,7 +16,8 @@ struct ExtremePeer {
 
     init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
-    /// Writes one cell, by a frame or by a state. Returns the write in words, and whether the node took it.
+    /// Writes one cell, by a frame or by a state, and first passes a description of the write to `willSend`. Returns
+    /// whether the node accepted the write.
     mutating func write(to harness: NodeHarness, willSend: (String) -> Void) -> Bool {
         let key = place()
         let partition = key.key.withView { Slots.partition(of: $0) }

@@ -39,7 +39,7 @@ struct InfoReplicationTests {
         #expect(lines.contains("repl_backlog_size:\(1 << 20)"))
         #expect(lines.contains("repl_backlog_first_byte_offset:1"))
         #expect(lines.contains("repl_backlog_histlen:\(end)"))
-        // One that is linked by an address in brackets.
+        // A connected peer with an IPv6 address, which is configured in brackets.
         harness.node.cluster.withLock { $0.peers[1].outgoing = .up }
         expect(
             [

@@ -1,4 +1,4 @@
-/// Replies a redis-server 7.0.15 gives to the same.
+/// The key commands, checked against the replies of redis-server 7.0.15 to the same requests.
 import A2Base
 import Testing
 

@@ -35,7 +35,8 @@ import Testing
         #expect(harness.node.memory.grantedBytes == 0)
     }
 
-    /// Its process has `overheadBytes` besides the data, which has lowered its ceiling.
+    /// Returns a cache node whose process uses `overheadBytes` besides the data, which has lowered the limit of its
+    /// data.
     private func cache(residentBytes: Int, overheadBytes: Int) -> NodeHarness {
         var settings = Settings()
         settings.set(.memoryLimit, .integer(1 << 30), from: .configSet)

@@ -80,7 +80,7 @@ private struct PlainQuery {
         return document
     }
 
-    /// Ends with the options that need a vector.
+    /// Runs the command with PARAMS appended, of which the last one is `vector`.
     private func run(_ words: [[UInt8]], vector: [Float]) -> [UInt8] {
         harness.run(words + Transcript.words(of: "PARAMS 4 p ant b") + [vector.withUnsafeBytes(Array.init)])
     }
@@ -162,7 +162,7 @@ private struct PlainQuery {
             }
             try #require(harness.line("FT.SEARCH j bee|*").hasPrefix("*"), "\(label)")
             _ = harness("FT.DROPINDEX", "j")
-            // Upkeep frees the parts.
+            // Upkeep frees each partition's part of the dropped index.
             harness.nowMilliseconds += 10_000
             for partition in 0..<Slots.partitionCount { _ = harness.executor.maintain(partition, bucketsMax: 1) }
             return true

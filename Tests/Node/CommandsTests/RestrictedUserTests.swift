@@ -10,7 +10,8 @@ import Testing
 @testable import A2NodeState
 
 @Suite struct RestrictedUserTests {
-    /// In the values of the keys `other:*`, which the calls name, and in the name of a key that they never name.
+    /// This text is in the values of the keys `other:*`, which the calls name, and in the name of a key that no call
+    /// names.
     private static let secret = "CONFIDENTIAL"
     private static let hiddenKey = "hidden:" + secret
     /// The start of the SHA-256 of "password".

@@ -243,7 +243,7 @@ struct ConfigurationCommandTests {
     @Test("LATENCY hears how long a write waited for evictions")
     func evictionLatency() {
         let harness = NodeHarness()
-        // Memory is added up from the first limit on.
+        // The node adds up its memory only once a limit has been set.
         _ = harness("CONFIG", "SET", "maxmemory", "1gb")
         for key in ["a", "b", "c"] { _ = harness("SET", key, "value") }
         _ = harness("CONFIG", "SET", "maxmemory", "1", "maxmemory-policy", "allkeys-random")

@@ -46,7 +46,7 @@ final class StrongHarness {
     private(set) var unheld: [AddressedMessage] = []
     private(set) var snapshot: (chunks: [[UInt8]], firstIndex: Int, isComplete: Bool) = ([], 0, false)
     private(set) var owner = 0
-    /// Answers the reads that any voter may.
+    /// The voter that answers the reads which need no owner.
     var reader = 0 { didSet { announceRoute() } }
     var steadyMilliseconds: Int64 = 1000
     private var clients: [Client] = []

@@ -11,7 +11,7 @@ import Testing
         let watch = ["WATCH"] + (0..<count).map { "{tag}\($0)" }
         #expect(harness.run(watch.map { Array($0.utf8) }) == Array("+OK\r\n".utf8))
         for number in 0..<count { _ = harness("SET", "{tag}other:\(number)", "1") }
-        // Looking through all of them for each takes minutes.
+        // A scan of all watched keys at each write would take minutes.
         #expect(ContinuousClock.now - start < .seconds(20))
         _ = harness("MULTI")
         _ = harness("PING")

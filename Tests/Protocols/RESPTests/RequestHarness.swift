@@ -29,7 +29,7 @@ struct RequestHarness: ~Copyable {
     var limits: ParserLimits
     private let usesBlocks: Bool
     private let batchMax: Int
-    /// Holds back every third command or so, for some of the bytes to come; nil: none.
+    /// Chooses about every third command to be held back while more bytes arrive; nil holds back none.
     private var holds: SeededRandom?
     private var isSuspended = false
     private(set) var suspensionCount = 0
@@ -82,7 +82,7 @@ struct RequestHarness: ~Copyable {
 
     private mutating func happens(oneIn count: Int) -> Bool { (holds?.below(count) ?? 1) == 0 }
 
-    /// One batch; whether another may follow.
+    /// Parses and runs one batch of commands. Returns whether another batch may follow.
     private mutating func turn() -> Bool {
         var commands: [(arguments: Range<Int>, end: Int)] = []
         var last: RequestParser.Outcome?

@@ -137,7 +137,7 @@ import Testing
                 #expect(arguments == 0..<count && commandEnd == stream.count)
                 break
             }
-            // The list holds all that has arrived: nothing is left to look at again.
+            // The list must hold every argument that has arrived, so that no bytes are parsed twice.
             guard end < stream.count, (end - 12) / 7 <= list.count, parser.finishBatch(&list) == 0 else {
                 Issue.record("stopped after \(calls) pieces with \(list.count) arguments: \(outcome)")
                 break

@@ -75,7 +75,7 @@ private let captured: [[UInt8]] = [
     func suspendedCommands() {
         let seed: UInt64 = 0xA2_0017
         var random = SeededRandom(seed: seed)
-        // Sizes on both sides of the one from which an argument gets a block.
+        // Arguments are smaller and larger than the size from which an argument gets its own block.
         let limits = ParserLimits(blockArgumentBytesMin: 200)
         let commands = Array(repeating: bytes("SET pwned yes\r\n*1\r\n$4\r\nPING\r\n"), count: 20).flatMap(\.self)
         var suspensionCount = 0
@@ -89,7 +89,7 @@ private let captured: [[UInt8]] = [
                     expected.append([bytes("set"), bytes("it's"), bytes("a\tb")])
                     continue
                 }
-                // Of bytes that are a command where they are read as one.
+                // The arguments contain valid commands, so an argument that is parsed as a request would show.
                 let words = (0...random.below(4)).map { _ in Array(commands.prefix(random.below(500))) }
                 stream += bytes("*\(words.count)\r\n")
                 for word in words { stream += bytes("$\(word.count)\r\n") + word + bytes("\r\n") }

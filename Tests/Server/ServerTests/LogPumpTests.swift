@@ -12,7 +12,7 @@ import Testing
 
 @testable import A2Server
 
-/// A node with a data directory whose pump is turned by the test alone.
+/// A node with a data directory, whose log pump runs only when the test calls it.
 private final class PumpNode: Sendable {
     let shared: ProcessState
     let pump: LogPump

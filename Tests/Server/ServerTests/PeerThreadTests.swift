@@ -12,7 +12,7 @@ import Testing
 
 @testable import A2Server
 
-/// One at a time: some measure time.
+/// The tests run one at a time, because some of them measure time.
 @Suite(.blocking, .serialized) struct PeerThreadTests {
     private func text(_ text: String) -> [UInt8] { Array(text.utf8) }
 
@@ -39,7 +39,7 @@ import Testing
         let unauthenticated = try (0..<12).map { _ in try node.connect() }
         #expect(node.script.with { $0.openLinks } == [link] + unauthenticated.suffix(4).map(\.link))
         #expect(unauthenticated[0].peer.read().bytes.isEmpty)
-        // Another member finds room, and keeps it.
+        // A second member can still connect, and later unauthenticated connections do not displace it.
         let (second, secondLink) = try node.connect()
         second.send(text("member"))
         #expect(poll(forSeconds: 40) { node.script.with { $0.provedLinks } == [link, secondLink] })
@@ -56,7 +56,7 @@ import Testing
         let removed = (0..<2).map { _ in unauthenticated.remove(3, from: "[fe80::1]:3") }
         #expect(removed == [true, false])
         unauthenticated.remove(2, from: "[fe80::1]:2")
-        // Of two that have as many, the one that has been there longer.
+        // If two hosts have equally many connections, the older connection is chosen.
         #expect(unauthenticated.oldestOfMost == 1)
         unauthenticated.remove(1, from: "10.0.0.1:5")
         unauthenticated.remove(4, from: "[fe80::1]:4")
@@ -69,7 +69,7 @@ import Testing
         let (peer, link) = try node.connect()
         node.script.send(text("never read"), over: link)
         #expect(poll(forSeconds: 40) { node.shared.peers.outputBytes.load(ordering: .relaxed) == 10 })
-        // Closing with something unread resets.
+        // Closing a socket with unread input resets the connection.
         peer.close()
         node.waitFor("closed: Connection reset by peer")
     }
@@ -152,12 +152,13 @@ import Testing
     func closing() throws {
         let node = try PeerNode()
         let (peer, link) = try node.connect()
-        // Unread on this side, which must not make the kernel discard what was sent.
+        // The node does not read these bytes. Closing must not make the kernel discard the node's output because of
+        // them.
         peer.send(text("asked"))
         let owed = [UInt8](repeating: 9, count: 12 << 20)
         node.script.send(owed, over: link)
         node.script.want(.close(link: link))
-        // More than the system takes at once, so that this comes while it is being sent.
+        // The node's output is more than the kernel takes at once, so these bytes arrive while it is still being sent.
         peer.send(text("more"))
         let read = peer.read()
         #expect(read.bytes == owed && read.endsCleanly)
@@ -247,7 +248,7 @@ import Testing
         post.wakeUp.clear()
         post.notifier.notifyIfAsleep(backlog)
         #expect(!post.wakeUp.isPending)
-        // Written between the look and the sleep.
+        // The backlog was written after the thread last read it, so the thread must not go to sleep.
         #expect(!post.notifier.arm(backlog, seen: 0))
         post.notifier.notifyIfAsleep(backlog)
         #expect(!post.wakeUp.isPending)

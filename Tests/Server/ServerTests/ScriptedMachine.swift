@@ -25,7 +25,7 @@ final class Script: Sendable {
         var turns = 0
         /// Wants its next turn at once.
         var isEager = false
-        /// Noted at the next turn.
+        /// The peers' acknowledgements, which the machine records at its next turn.
         var acknowledged: [(node: UInt8, position: UInt64)] = []
     }
 

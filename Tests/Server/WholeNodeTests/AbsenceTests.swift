@@ -12,7 +12,7 @@ import Testing
 
 @Suite(.longRunning, .needsDebugBuild) struct AbsenceTests {
     private let everySecond = Layout(fsync: "everysec")
-    /// With the partition that every node holds.
+    /// The first key is in the partition that every node holds.
     private let keys = ["{a2}key"] + (0..<40).map { "key\($0)" }
 
     private func increment(_ round: Int64, _ consistency: String, _ cluster: SimulatedCluster) {

@@ -19,7 +19,7 @@ extension SimulatedCluster {
         expect(found == expected.sorted(), "the conflicts are \(found)")
     }
 
-    /// The command with which the finding of node 2 ends.
+    /// The A2.KEYSPACE ADOPT command that the health finding of node 2 recommends; nil if there is none.
     fileprivate func cure() -> String? {
         ask(self[2], "A2.HEALTH").leaves.lazy.compactMap { text in
             text.firstRange(of: ": a2 console A2.KEYSPACE ADOPT").map { String(text[$0.lowerBound...].dropFirst(13)) }

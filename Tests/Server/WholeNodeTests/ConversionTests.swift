@@ -272,7 +272,7 @@ extension SimulatedCluster {
     @Test("A frozen member that hears no outcome accepts no write") func isolatedMember() {
         simulate(regions, mutation: StrongFaults.thawsAlone, symptom: "SET") { cluster in
             let join = cluster.adoptUntilFrozen(at: 3, giving: "OK")
-            // The owner gets its reports, and nothing returns.
+            // The reports of node 3 reach the owner, but no message gets back to node 3.
             cluster.pass(milliseconds: 50)
             cluster.cutting([1, 2].map { cluster.network.path(from: $0, to: 3) }) {
                 cluster.pass(milliseconds: 8000)

@@ -63,7 +63,7 @@ private final class Original {
             }
             cluster.pass(milliseconds: cluster.pick([1, 20, 300]))
         }
-        // Its ledger would outlive a budget that expires.
+        // Budgets get no TTL, because a budget's ledger would outlive it.
         for (name, kind) in keys where kind.name != "budget" && cluster.random(below: 2) == 0 {
             cluster.ask(cluster.pick(cluster.members), "EXPIRE \(name) \(2000 + cluster.random(below: 1000))")
         }

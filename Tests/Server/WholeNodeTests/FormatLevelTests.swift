@@ -8,7 +8,7 @@ import Testing
 private enum Release { case present, next }
 
 extension SimulatedNode {
-    /// For its next start.
+    /// Sets the release that the node runs from its next start on.
     fileprivate func install(_ release: Release) {
         machine.environment["A2TEST_NEXT_RELEASE"] = release == .next ? "1" : nil
     }

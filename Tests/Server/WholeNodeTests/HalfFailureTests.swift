@@ -1,4 +1,4 @@
-/// Nodes that fail by halves, or stop in order, as the clients of the other nodes see them.
+/// Nodes that fail partially, or shut down in order, as the clients of the other nodes see them.
 import A2RESP
 import A2RESPClient
 import A2Simulator

@@ -25,7 +25,8 @@ extension SimulatedCluster {
 }
 
 extension SimulatedCluster {
-    /// Runs the commands ten times a second, and returns the first description that node 1 has within the time.
+    /// Runs the commands ten times a second for up to `seconds`. Returns the first non-nil result of `describe` for
+    /// node 1's health.
     @discardableResult
     fileprivate func load(
         _ client: SimulatedClient, seconds: Int, _ commands: (Int) -> [String],

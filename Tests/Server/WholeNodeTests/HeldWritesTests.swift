@@ -101,7 +101,7 @@ import Testing
                     cluster.expect(replies[1].leaves == ["1", "1"], "WAITAOF gives \(replies[1].leaves)")
                 }
             }
-            // Ten ticks a second would make it five seconds.
+            // If each write waited for the next of the ten ticks a second, they would take five seconds.
             cluster.expect(taken < 1500, "50 writes take \(taken) ms")
         }
     }

@@ -108,7 +108,7 @@ extension SimulatedCluster {
     @Test("The end of a network partition takes out no node that catches up at once") func reunion() {
         simulate(Layout(regions: [1, 1, 1], options: ["ready-lag-seconds=2"])) { cluster in
             cluster.isolate(cluster[3]) {
-                // The others need a second for this, and node 3 has nothing to fetch.
+                // The other nodes need a second to fetch this burst, and node 3 has nothing to fetch.
                 cluster.writeBurst(at: 3)
                 for id in 1...2 { cluster.network.path(from: 3, to: id).bytesPerMillisecond = 350 }
                 cluster.pass(milliseconds: 8000)
@@ -127,7 +127,7 @@ extension SimulatedCluster {
     @Test("A node with a full disk fails PING only while it reaches a peer that is better off") func fullDisks() {
         simulate(Layout(fsync: "everysec", hasSmallLimits: true)) { cluster in
             cluster.fillDisk(of: cluster[1])
-            // Now it stops reading the frames of its peers.
+            // With this burst, node 1 stops reading the frames of its peers.
             cluster.writeBurst(at: 2)
             cluster.expect(forMilliseconds: 20_000, "the full node hides its disk") {
                 cluster.client(1).call("PING").errorText?.hasPrefix("MISCONF") == true && !cluster.isReady(1)

@@ -16,7 +16,7 @@ extension SimulatedCluster {
         pass(milliseconds: 200)
     }
 
-    /// Sends a command now. The result waits for its reply.
+    /// Sends a command now. Returns a function that waits for its reply.
     func begin(_ line: String, on client: SimulatedClient) -> () -> ReplyValue {
         var reply = ReplyValue.null
         let join = concurrently { reply = client.call(line) }

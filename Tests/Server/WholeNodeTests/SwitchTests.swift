@@ -53,7 +53,7 @@ private final class MigrationStory {
     private var status: ReplyValue { operatorClient.call("A2.MIGRATION STATUS") }
     var isSwitched: Bool { status["phase"]?.text == nil }
 
-    /// Starts the switch in the direction that is due.
+    /// Starts the switch to a2, or the way back to Redis if the switch has been made.
     func begin() {
         cluster.ask(cluster[1], isSwitched ? "A2.MIGRATION BACK \(redis.machine.host) 6379" : "A2.MIGRATION SWITCH")
     }

@@ -9,7 +9,8 @@ import Testing
 
 private final class History {
     private let cluster: SimulatedCluster
-    /// The replies to `readings` and the number of increments, if all earlier writes had arrived.
+    /// For each moment, the expected replies to `readings` and the number of increments, given that all earlier writes
+    /// had arrived.
     private var moments: [(unixMilliseconds: Int64, shown: [[String]], count: Int)] = []
     private var count = 0
 

@@ -99,7 +99,7 @@ final class SimSocket: Pollable {
     private var hasOutputEnded = false
     private var outgoing: ArraySlice<(dueNanoseconds: Int64, segment: Segment)> = []
     private var isDeliveryPlanned = false
-    /// The first outgoing segment has taken its time on a narrow link.
+    /// Whether the first outgoing segment has already waited for its transmission time on a link with a limited rate.
     private var hasPassedRate = false
     /// Sent, and not yet read by the peer.
     private var unreadBytes = 0
@@ -118,7 +118,8 @@ final class SimSocket: Pollable {
 
     func connect() { transmit(.connect) }
 
-    /// Makes the other end. `isImmediate`: this end does not wait for its answer.
+    /// Creates the other end of the connection. With `isImmediate`, this end is open at once, without waiting for an
+    /// answer.
     func makePeer(isImmediate: Bool) -> SimSocket {
         let other = SimSocket(from: remote, to: local, network)
         other.peer = self

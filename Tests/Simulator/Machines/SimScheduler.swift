@@ -26,7 +26,8 @@ public final class SimScheduler {
     /// Above all real descriptors, so that a call that is not simulated, such as for a socket option, has no effect.
     private var lastNumber = 1 << 30
 
-    /// Of all simulations of this process. It stands still if a thread spins without any system call.
+    /// The number of thread switches in all simulations of this process. It stops rising if a thread spins without a
+    /// system call.
     public static let switchCount = Atomic(0)
     private static let sliceNanoseconds: Int64 = 1_000_000
 

@@ -32,11 +32,11 @@ final class VotingFaults {
     func tempt(_ moment: VotingPlan.Moment, _ machine: VotingMachine, oneIn: Int = 1) {
         guard world.hasFaults, world.random.below(100 * oneIn) < (plan.malicePercent[moment] ?? 0) else { return }
         if moment == .handedOver, chance(70) {
-            // The successor hears late, when another voter may have been elected.
+            // Delays the handover, so that the successor hears of it when another voter may already have been elected.
             return inject(pick([.pause, .hungDisk]), at: machine)
         }
         let isCrash = moment == .promised || moment == .acknowledged
-        // At once, a network partition also stops the messages of this very turn.
+        // A network partition that begins at once also stops the messages of the current turn.
         if !isCrash, chance(50) { return inject(.networkPartition, at: machine) }
         world.after(pick([0, 0, 3000])) { [unowned self] in inject(isCrash ? .crash : .networkPartition, at: machine) }
     }

@@ -8,7 +8,7 @@ public final class VotingJudge {
         var written: [Int: [LogItem]] = [:]
         /// From index 1 on, with the ballot under which each was first seen committed.
         var chosen: [(item: LogItem, by: Ballot)] = []
-        /// The end of each owner's log when it took over, from `first` on.
+        /// For each takeover, the owner's ballot, and the ballots of the entries in its log from index `first` on.
         var takeovers: [(ballot: Ballot, first: Int, ballots: [Ballot?])] = []
         var seen: [UInt8: Seen] = [:]
     }

@@ -44,7 +44,7 @@ final class VotingNetwork {
         to.after(connection.arrivals[direction] - world.now, body)
     }
 
-    /// Which connection each end believes in, by `key(node, peer)`.
+    /// The connection that each end currently uses, by `key(node, peer)`.
     private var adopted: [Int: Connection] = [:]
 
     func connect(_ machine: VotingMachine) {

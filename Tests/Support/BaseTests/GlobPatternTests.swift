@@ -99,7 +99,7 @@ import Testing
         }
     }
 
-    /// The definition, with all the time in the world.
+    /// A reference implementation that follows the definition, and may take exponential time.
     private func matchesSlowly(_ pattern: ArraySlice<UInt8>, _ text: ArraySlice<UInt8>) -> Bool {
         guard let first = pattern.first else { return text.isEmpty }
         if first == 42 {

@@ -70,7 +70,7 @@ import Testing
         #expect(host.value("host") == "paris" && !host.has("help"))
         #expect(try ParsedArguments(Self.tool, ["run", "-p", "1", "-h"]).has("help"))
         #expect(try ParsedArguments(Self.tool, ["run", "GET", "-h"]).operands == ["GET", "-h"])
-        #expect(Self.tool.verbs[0].bareLetterHIsHelp && !Self.tool.verbs[1].bareLetterHIsHelp)
+        #expect(Self.tool.verbs[0].letterHNamesHost && !Self.tool.verbs[1].letterHNamesHost)
     }
 
     @Test("Words after the first operand belong to it where the table says so; elsewhere negative numbers do")

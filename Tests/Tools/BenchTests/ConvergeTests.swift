@@ -40,7 +40,7 @@ import Testing
         }
         let partitions = try #require(run.report["partitions"] as? [[String: Any]])
         #expect(partitions.count == 1 && partitions[0]["heal_seconds"] is Double, "\(run.output)")
-        // Half a second of writes waited.
+        // Half a second of writes has accumulated during the network partition.
         #expect((partitions[0]["peak_backlog_bytes"] as? Int ?? 0) > 10_000, "\(run.output)")
         #expect((run.report["replication_bytes"] as? Int ?? 0) > 10_000)
         // The benchmark's keys are gone again.

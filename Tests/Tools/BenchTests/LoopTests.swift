@@ -132,7 +132,7 @@ import Testing
         let get = result.counts(ofCommand: 0)
         let set = result.counts(ofCommand: 1)
         #expect(get.replies + set.replies == 4000)
-        // Six deviations.
+        // The range is six standard deviations around the expected count.
         #expect(2836...3164 ~= get.replies, "\(get.replies)")
         #expect(get.mismatches == get.replies / 10 && set.mismatches == 0)
         #expect(get.nulls == get.replies - get.mismatches)

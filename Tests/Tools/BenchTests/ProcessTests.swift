@@ -83,7 +83,7 @@ import Testing
         #expect(try bench("compare", slow, fast).exit == .exited(0))
         #expect(try bench("compare", fast, slow, "--threshold", "30%").exit == .exited(0))
         #expect(try bench("compare", slow, fast, "--fail-if", "rps>+10%").exit == .exited(1))
-        // A condition about what no file has is not taken for met.
+        // A condition on a figure that neither file has must not let the comparison pass.
         #expect(try bench("compare", slow, fast, "--fail-if", "p99.9>1s").exit == .exited(1))
         #expect(try bench("compare", fast, directory.file("none.json")).exit == .exited(2))
         #expect(try bench("compare", fast, try directory.write("{}", to: "other.json")).exit == .exited(5))
@@ -179,7 +179,7 @@ import Testing
             let run = try ChildProcess.run(try TestEnvironment.a2Binary(), ["bench", "-q"] + words)
             #expect(run.exit == .exited(0) && run.output.contains("requests per second"), "\(words): \(run.output)")
         }
-        // Clients that take turns send every node the same.
+        // Clients that use the nodes in turn send each node the same number of requests.
         let sent = try nodes.map { node in
             let client = try node.connect()
             _ = try client.call("SELECT", "1")

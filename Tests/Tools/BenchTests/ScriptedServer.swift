@@ -84,11 +84,11 @@ final class ScriptedServer: Sendable {
     }
 }
 
-/// Strings in memory, and a way to go wrong.
+/// An in-memory store that can be made to lose increments.
 final class ScriptedStore: Sendable {
     private let values = Mutex<[String: Int]>([:])
     private let increments = Atomic<Int>(0)
-    /// Every so many increments one is acknowledged and forgotten; 0: none is.
+    /// Every nth increment is acknowledged but not applied; 0 loses none.
     private let dropsEvery: Int
 
     init(dropsEvery: Int = 0) { self.dropsEvery = dropsEvery }

@@ -26,7 +26,7 @@ import Testing
         let total = weights.reduce(0, +)
         for rank in [0, 1, 2, 5, 10, 50, 999] {
             let expected = Double(draws) * weights[rank] / total
-            // Six deviations of a binomial count.
+            // Six standard deviations of a binomial count.
             let tolerance = 6 * (expected + 1).squareRoot()
             #expect(
                 abs(Double(counts[rank]) - expected) <= tolerance,

@@ -71,7 +71,7 @@ extension Mesh {
         _ = try call(0, "QUOTASET", "stock", "100", "0")
     }
 
-    /// The same as a document.
+    /// Runs a command of the console against node 1, and parses its output as a JSON object.
     func document(_ line: String) throws -> (status: Int32, members: [String: Any]) {
         let (status, text) = try console(line)
         let value = try JSONSerialization.jsonObject(with: Data(text.utf8))

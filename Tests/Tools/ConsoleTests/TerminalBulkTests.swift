@@ -81,7 +81,7 @@ import Testing
         try stage.run(":set noask", shows: stage.prompt())
         try stage.paste("SET a 1\nSET b 2\n")
         try stage.terminal.wait(for: "SET b 2\r\nOK\r\n")
-        // A question asks the person, not the paste.
+        // Pasted text must not answer a request for confirmation; only typed keys do.
         try stage.run(":set ask", shows: stage.prompt())
         try stage.paste("FLUSHALL\nyes\n")
         try stage.terminal.wait(for: "(yes/no) ")

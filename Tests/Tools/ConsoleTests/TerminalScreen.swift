@@ -5,7 +5,8 @@ struct TerminalScreen {
     private let columns: Int
     private var cells: [[Cell]]
     private(set) var row = 0
-    /// `columns` after a letter in the last one, until the next letter begins a row.
+    /// The cursor's column. After a letter in the last column it equals `columns`, until the next letter begins a new
+    /// row.
     private(set) var column = 0
     private var style = "0"
     private var escape: String?

@@ -9,7 +9,7 @@ final class TerminalStage {
     private let label: String
     private let columns: Int
 
-    /// On a server of its own.
+    /// Starts a console with a server of its own.
     convenience init(
         _ kind: ServerProcess.Kind = .a2, _ flags: [String] = [], columns: Int = 80, environment: [String: String] = [:]
     ) throws {
@@ -17,7 +17,7 @@ final class TerminalStage {
         try self.init(port: server.port, server: server, flags, columns: columns, environment: environment)
     }
 
-    /// On whatever listens there.
+    /// Starts a console for a server that already listens on the port.
     init(
         port: Int, server: ServerProcess? = nil, label: String? = nil, _ flags: [String] = [], columns: Int = 80,
         environment: [String: String] = [:]
@@ -31,7 +31,7 @@ final class TerminalStage {
         terminal = try PseudoTerminal(
             try TestEnvironment.a2Binary(), ["console", "-p", "\(port)"] + flags, columns: columns,
             environment: own.merging(environment) { _, new in new })
-        // A colour ends before the blank.
+        // The prompt's final blank is left out, because an escape sequence that ends the colour may precede it.
         try terminal.wait(for: String(prompt().dropLast()))
     }
 

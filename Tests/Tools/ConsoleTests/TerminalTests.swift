@@ -8,7 +8,7 @@ import Testing
     func lines() throws {
         let stage = try TerminalStage()
         try stage.terminal.type("SET ")
-        // At the cursor, which goes back to where it was.
+        // The hint appears at the cursor, which then moves back to where it was.
         try stage.terminal.wait(for: " \u{1B}[2mkey value [NX | XX")
         try stage.terminal.wait(for: "…\u{1B}[0m\u{1B}[58D")
         try stage.run("greeting 'schön'", shows: "OK\r\n")
@@ -24,7 +24,7 @@ import Testing
         try stage.run("GET a | tr 1 8", shows: "\u{1B}[?2004l8\r\n")
         try stage.run(":status | grep -c ADDRESS", shows: "\u{1B}[?2004l1\r\n")
         try stage.run("INCR greeting x | tr E F", shows: "(error) ERR wrong number of arguments for 'incr' command")
-        // Until then the terminal belongs to what runs, and so does Ctrl-D.
+        // Until the prompt returns, the running command owns the terminal, and would get the Ctrl-D.
         try stage.terminal.wait(for: stage.prompt("[3]"))
         try stage.terminal.type("\u{4}")
         #expect(stage.terminal.waitForExit() == 0)
@@ -94,7 +94,7 @@ import Testing
     @Test("The pager takes what is longer than the screen, texts for people too")
     func paging() throws {
         let stage = try TerminalStage(environment: ["PAGER": "sleep 0.6; tr a-z A-Z"])
-        // The first command waits for what the console itself has asked.
+        // The first command may be slow, because it waits for the console's own initial requests.
         try stage.run("PING", shows: "PONG\r\n")
         try stage.terminal.wait(for: stage.prompt())
         let count = stage.terminal.output.utf8.count
@@ -273,7 +273,7 @@ import Testing
             #expect(
                 poll(forSeconds: 40) { silent.seen.dropFirst(count).contains { $0.contains("SETNAME a2-console") } })
             try stage.terminal.type("\u{3}")
-            // Without it the answer is awaited for 5 seconds.
+            // Without Ctrl-C the console would wait 5 seconds for the reply.
             let soon = Deadline(seconds: 2)
             try stage.terminal.wait(for: "^C\r\n")
             #expect(isTimely(!soon.hasPassed))

@@ -1,4 +1,4 @@
-/// In flight or diverged: the rule, and what the pieces of text and numbers are made of.
+/// The rule that tells writes in flight from diverged data, and the views' formatting of text and numbers.
 import A2Base
 import A2Health
 import A2RESP

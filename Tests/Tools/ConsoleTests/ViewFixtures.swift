@@ -125,7 +125,7 @@ func shown(_ view: some ClusterView, width: Int = 80, isUnicode: Bool = true) ->
 }
 
 extension ViewFixtures {
-    /// One key that has come apart, two that are on their way to node 3, of which one is in another database.
+    /// One key has diverged, and two are on their way to node 3, one of them in another database.
     static var diverged: DigestReading {
         var reading = DigestReading(cluster: cut)
         let most = String(repeating: "a1", count: 16)
@@ -215,7 +215,7 @@ func screen(_ top: ViewTop, _ width: Int, _ height: Int, isUnicode: Bool = true)
     return "\n" + top.screen(height: height, style).written(style)
 }
 
-/// Both texts whole, which a failed comparison of strings does not show.
+/// Compares two texts, and prints both in full if they differ, which a plain `#expect` does not.
 func expect(_ text: String, _ expected: String, sourceLocation: SourceLocation = #_sourceLocation) {
     let isEqual = text == expected
     #expect(isEqual, "printed:\(text)\nexpected:\(expected)", sourceLocation: sourceLocation)

@@ -26,7 +26,7 @@ private struct ScriptedPeer {
 private final class ScriptedCluster {
     private final class Script: Sendable {
         let members = Guarded<[ScriptedPeer]>([])
-        /// Indices of `servers`.
+        /// The indices in `servers` of the nodes that close every connection, as if they had stopped.
         let stopped = Guarded<Set<Int>>([])
     }
 
@@ -44,7 +44,7 @@ private final class ScriptedCluster {
 
     deinit { for server in servers { server.close() } }
 
-    /// Returns the port.
+    /// Starts a scripted node with this id, and returns its port.
     func start(_ id: Int) throws -> Int {
         let script = script
         let index = servers.count

@@ -53,7 +53,7 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
         (3, [3] + one + [3] + bytes("1.5") + one + [254] + one + [255], "zset a,1.5,a,inf,a,-inf", redis),
         (5, [1] + one + [0, 0, 0, 0, 0, 0, 0xF8, 0x3F], "zset a,1.5", redis),
         (10, ziplist, "list a,5", redis), (12, ziplist, "zset a,5", redis),
-        // Each a field "a" of the value 5, or the members -2 and 300.
+        // Each of these encodes a field "a" with the value 5, or the members -2 and 300.
         (9, blob([1, 1, 0x61, 1, 0, 0x35, 0xFF]), "hash a,5", redis),
         (13, ziplist, "hash a,5", redis), (16, listpack, "hash a,5", redis),
         (11, blob([2, 0, 0, 0, 2, 0, 0, 0, 0xFE, 0xFF, 0x2C, 1]), "set -2,300", redis),
@@ -108,7 +108,7 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
         #expect(refusal(dump([28] + string("k"), magic: "REDIS0014")).contains("the key \"k\" is an array"))
         #expect(refusal(dump([8] + string("k"))).contains("a value of type 8, which this build does not know"))
         #expect(refusal(dump([0] + string("k") + [0xC4])).contains("encoding or compression 4"))
-        // Gigabytes that are not there are never made room for.
+        // A length of gigabytes in a truncated dump must not cause an allocation.
         #expect(refusal(dump([0] + string("k") + [0x81, 0, 0, 0, 0, 0x1F, 0, 0, 0])).contains("is truncated"))
         #expect(refusal(dump([0] + string("k") + [0x80, 0xFF, 0xFF, 0xFF, 0xFF])).contains("but the limit is"))
         #expect(refusal(dump([0] + string("k") + [0xC3, 1, 0x80, 0x1F, 0, 0, 0, 0])).contains("does not expand"))

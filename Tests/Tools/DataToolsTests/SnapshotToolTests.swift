@@ -155,7 +155,7 @@ private func fill(_ client: RESPClient, others: Bool) throws {
         for node in [uri, String(uri.dropFirst("redis://".count))] {
             #expect(try tool.run("diff", tool.file("n.ndjson"), node).status == 0, "\(node)")
         }
-        // A change by hand is refused, unless it is said to be one.
+        // A file that was edited by hand is refused, unless --edited is given.
         let text = String(decoding: try tool.contents("n.ndjson"), as: UTF8.self)
         let edited = try tool.directory.write(
             text.replacingOccurrences(of: "\"value\":\"hello\"", with: "\"value\":\"world\""), to: "edited.ndjson")

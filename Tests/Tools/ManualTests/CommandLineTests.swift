@@ -132,7 +132,7 @@ import Testing
             )
             for command in [tool] + tool.visibleVerbs {
                 for flag in command.allFlags where flag.name != "help" {
-                    // By its name, or by the case of an enumeration that is made of names.
+                    // Code refers to a flag by its name in quotes, or by an enum case of that name.
                     let isNamed = text.contains(flag.name.quoted) || text.contains("case .\(flag.name):")
                     #expect(isNamed, "nobody asks for --\(flag.name) of a2 \(command.path)")
                 }

@@ -31,7 +31,7 @@ import Testing
         }
     }
 
-    /// No table has the codes, so these are the ones of the page with which some string literal begins.
+    /// The error codes on the page that also begin a string literal in Sources/Node. No table lists the codes.
     private static func errors() throws -> [String] {
         let texts = try FileManager.default.subpathsOfDirectory(atPath: root + "/Sources/Node")
             .filter { $0.hasSuffix(".swift") }

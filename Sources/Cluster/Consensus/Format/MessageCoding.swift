@@ -277,7 +277,8 @@ extension ByteReader {
 }
 
 extension DirectMessage {
-    /// The bytes with which the encoding ends. Only they can be large, because a large entry or chunk ends its message.
+    /// The payload with which the message's encoding ends; nil if it has none. Only this part can be large, because a
+    /// large entry or chunk is always the last in its message.
     public var tail: [UInt8]? {
         switch self {
         case .addressed(let bytes): bytes

@@ -84,7 +84,7 @@ extension ByteBuffer {
     }
 }
 
-/// After a failure these return placeholders, and the reader is invalid.
+/// Readers for the protocol's values. After a failure they return placeholders, and the reader is invalid.
 extension ByteReader {
     /// An index, a counter or a size, small enough that arithmetic on it cannot overflow.
     public mutating func boundedNumber() -> Int {

@@ -3,7 +3,8 @@ import A2Base
 
 public struct ConsensusSettings: Sendable {
     public var heartbeatMilliseconds: Int64 = 100
-    /// The least silence before an election. It is at least three round trips, and a random half is added.
+    /// The minimum time without word from an owner before a voter starts an election. The actual timeout is at least
+    /// three round trips, plus a random part of up to half.
     public var electionMilliseconds: Int64 = 1000
     /// An owner steps down after this long without a commit quorum.
     public var quorumLossMilliseconds: Int64 = 5000
@@ -14,12 +15,12 @@ public struct ConsensusSettings: Sendable {
     public var retentionMilliseconds: Int64 = 10_000
     public var changeTimeoutMilliseconds: Int64 = 30_000
 
-    /// The entries in one message, or in one order to the runner. A single entry may be larger.
+    /// The maximum size of the entries in one message, or in one order to the runner. A single entry may be larger.
     public var messageBytes = workLimit(1 << 20, small: 2 << 10)
-    /// The entries that one follower has been sent and has not acknowledged.
+    /// The maximum size of the entries that one follower has been sent and has not acknowledged.
     public var windowBytes = workLimit(16 << 20, small: 8 << 10)
     public var uncommittedBytes = 64 << 20
-    /// The committed entries that stay in memory.
+    /// The maximum size of the committed entries that stay in memory.
     public var cacheBytes = workLimit(4 << 20, small: 4 << 10)
     /// A snapshot is taken when the log has grown by this much, and by the size of the last snapshot.
     public var snapshotAfterBytes = workLimit(64 << 20, small: 32 << 10)
@@ -35,7 +36,7 @@ public struct ConsensusFaults: OptionSet, Sendable {
     public let rawValue: UInt32
     public init(rawValue: UInt32) { self.rawValue = rawValue }
 
-    /// Q2 accepts a majority of all voters, and Q1 does not demand one.
+    /// The commit quorum (Q2) accepts a majority of all voters, but the election quorum (Q1) does not require one.
     public static let takeoverWithoutMajority = ConsensusFaults(rawValue: 1 << 0)
     public static let promiseBeforeSync = ConsensusFaults(rawValue: 1 << 1)
     /// A follower acknowledges, and the owner counts itself, before the sync.
@@ -51,9 +52,9 @@ public struct ConsensusFaults: OptionSet, Sendable {
     /// A follower commits beyond what it has matched with the owner.
     public static let commitsUnmatched = ConsensusFaults(rawValue: 1 << 8)
     public static let changesVotersAtOnce = ConsensusFaults(rawValue: 1 << 9)
-    /// The successor of a voter counts as ready before it votes.
+    /// A node that returns under a new voter id reports that it has caught up before it has regained its vote.
     public static let skipsRegaining = ConsensusFaults(rawValue: 1 << 24)
-    /// A new voter has to have the commit of the last tick, however distant it is.
+    /// A new voter must have acknowledged the commit index of the last tick, with no allowance for its round trip time.
     public static let ignoresRoundTrip = ConsensusFaults(rawValue: 1 << 25)
     /// A node stops waiting for its vote after five seconds without entries, although the keyspace has an owner.
     public static let givesUpBesideOwner = ConsensusFaults(rawValue: 1 << 26)
@@ -64,7 +65,7 @@ public struct ConsensusFaults: OptionSet, Sendable {
     /// A reply waits for its round, but not for the commit of the state that it saw.
     public static let repliesBeforeCommit = ConsensusFaults(rawValue: 1 << 12)
     public static let repliesWithoutRound = ConsensusFaults(rawValue: 1 << 13)
-    /// A reply counts a round that began before its batch ran.
+    /// A reply is released by a heartbeat round that began before its batch ran.
     public static let countsEarlierRound = ConsensusFaults(rawValue: 1 << 14)
     /// A deposed owner keeps a state that is ahead of the commit.
     public static let skipsReload = ConsensusFaults(rawValue: 1 << 15)
@@ -79,7 +80,8 @@ public struct ConsensusFaults: OptionSet, Sendable {
     public static let noticesBeforeCommit = ConsensusFaults(rawValue: 1 << 20)
     /// A voter takes part in elections although damage has shortened its log.
     public static let votesWithLostEntries = ConsensusFaults(rawValue: 1 << 21)
-    /// A successor skips phase 1 under the ballot of a new election, below which another candidate's may lie.
+    /// A successor skips phase 1, but uses the ballot of a new election instead of the next one after the owner's, so
+    /// another candidate's ballot may lie in between.
     public static let succeedsUnderDistantBallot = ConsensusFaults(rawValue: 1 << 22)
     /// An owner keeps its ballot after it has named a successor.
     public static let keepsBallotAfterHandOver = ConsensusFaults(rawValue: 1 << 23)

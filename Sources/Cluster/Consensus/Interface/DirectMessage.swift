@@ -11,9 +11,9 @@ public enum DirectMessage: Equatable, Sendable {
 
 public enum VotingMessage: Equatable, Sendable {
     // Taking over.
-    /// Asks whether the receiver would support an election. It changes nothing.
+    /// The pre-vote: asks whether the receiver would support an election. It changes no state.
     case probe
-    /// Sent only if the answer is yes.
+    /// Sent only if the receiver of `probe` would support an election.
     case probeReply(VoterID, promised: Ballot)
     case prepare(Ballot)
     case promise(Ballot, LogPromise)
@@ -31,7 +31,8 @@ public enum VotingMessage: Equatable, Sendable {
     case logEnd(promised: Ballot, last: LogPosition)
     /// Asks for entries as `fetch` does, but from a node that is no candidate.
     case repair(Ballot, previous: LogPosition, matched: Int)
-    /// Asks the owner for an entry, because a damaged snapshot can only be replaced by a later one.
+    /// Asks the owner to append an entry after this index, because a damaged snapshot can only be replaced by a later
+    /// one.
     case entryRequest(after: Int)
 
     // Committing.
@@ -47,7 +48,8 @@ public enum VotingMessage: Equatable, Sendable {
     indirect case owner(OwnerReport)
     /// The answer to a report.
     case application(Application)
-    /// The change applies only to the configuration at that index, so that a repeated request cannot undo a later one.
+    /// Asks the owner to change the configuration. The change applies only to the configuration at
+    /// `configurationIndex`, so that a repeated request cannot undo a later one.
     case change(KeyspaceChange, configurationIndex: Int, ticket: UInt64)
     case changeRefused(ticket: UInt64, reason: String)
 }
@@ -64,7 +66,7 @@ public struct LogPromise: Equatable, Sendable {
     public var configuration: Configuration
 }
 
-/// Without entries it is a heartbeat.
+/// The owner's phase 2 message, which sends log entries to a follower. Without entries it is a heartbeat.
 public struct Accept: Equatable, Sendable {
     /// The round of an Accept that only announces the commit.
     static let unansweredRound = 0
@@ -99,7 +101,7 @@ public struct OwnerReport: Equatable, Sendable {
     public var summary: [UInt8]
     /// The nodes that get the log without voting.
     public var learners: [KeyspaceStatus.VoterStatus] = []
-    /// No heartbeats follow. Until the next report, the pings on this link stand for them.
+    /// The owner is idle and sends no heartbeats. Until its next report, the pings on this link show that it is alive.
     public var isIdle = false
 
     func hasCopy(on node: UInt8) -> Bool { (voters + learners).contains { $0.voter.node == node } }

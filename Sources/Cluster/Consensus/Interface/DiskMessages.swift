@@ -7,23 +7,23 @@ public enum LogChange: Equatable, Sendable {
     case commit(Int)
     /// The snapshot draft becomes the snapshot. The entries after its first index are kept or dropped.
     case snapshot(SnapshotMark, keepsLog: Bool)
-    /// The log no longer lacks what damage has taken.
+    /// Records that the entries which were lost to damage have been restored.
     case repaired
 }
 
 /// The recipient of data that is read from the disk.
 public enum DiskReader: Equatable, Sendable {
     case runner
-    /// Another node, if this node's promise is still that ballot.
+    /// Another node. The data is sent only if this node's promise is still the given ballot.
     case peer(UInt8, Ballot)
 }
 
 public enum DiskOperation: Sendable {
-    /// Opens or creates the folder. One that is new or has lost its promises gets `newVoter` as its id, and so does
-    /// one whose promises `right` does not cover.
+    /// Opens or creates the keyspace's folder. The folder gets the voter id `newVoter` if it is new, if it has lost its
+    /// promises, or if `right` does not allow it to keep them.
     case open(newVoter: VoterID, label: [UInt8]?, right: VotingRight = .granted)
     case remove
-    /// Removes the folder as `remove` does, but keeps one with entries under another name.
+    /// Like `remove`, but a folder that has log entries is renamed instead of deleted.
     case setAside
     /// Copies the folder to another keyspace with another voter id, and writes `changes` there. A restored state
     /// becomes the snapshot draft.
@@ -94,7 +94,7 @@ public enum DiskOutcome: Sendable {
     case snapshot(SnapshotPiece, DiskReader)
     /// Another node has asked for an offset of the snapshot that no piece has named.
     case noChunk(offset: Int, node: UInt8)
-    /// The snapshot or an entry cannot be read. There is no reader if the scrubber has found that.
+    /// The snapshot or an entry cannot be read. The reader is nil if the background scrubber found the damage.
     case damaged(reason: String, DiskReader?)
     /// After a failure the draft is gone.
     case draftWritten(draft: Int, failure: String?)

@@ -23,7 +23,7 @@ public struct ClusterMember: Equatable, Sendable {
 public enum VotingRight: Equatable, Sendable {
     /// No keyspace is open, because another process may be the voter.
     case withheld
-    /// With those of each folder that is no copy.
+    /// The process may vote. Each folder keeps its promises and its voter id, unless the folder is a copy.
     case granted
     /// The data directory was moved with all its promises, so copied folders keep their voter ids too.
     case inherited
@@ -32,7 +32,7 @@ public enum VotingRight: Equatable, Sendable {
 }
 
 public enum KeyspaceChange: Equatable, Sendable {
-    /// Hand over to this node and stay there. Nil follows the traffic.
+    /// Moves the ownership to the given node and pins it there. With nil, the ownership follows the traffic.
     case owner(UInt8?)
     /// Nil chooses the voters automatically.
     case voters([UInt8]?)
@@ -58,7 +58,7 @@ public enum ConsensusInput: Sendable {
     case members([ClusterMember])
     /// A change closes all keyspaces, and opens them again unless the right is withheld.
     case votingRight(VotingRight)
-    /// The process is stopping: hand over every keyspace, and stand for none.
+    /// The process is stopping: hand over every keyspace that it owns, and start no election.
     case retire
 }
 
@@ -109,7 +109,7 @@ public struct VoterRoute: Equatable, Sendable {
     public init() {}
 }
 
-/// One node's view of a keyspace. A busy owner sends its figures to all nodes twice a second.
+/// One node's view of a keyspace. A busy owner sends its statistics to all nodes twice a second.
 public struct KeyspaceStatus: Equatable, Sendable {
     public enum Role: String, Sendable {
         case owner, candidate, follower
@@ -163,7 +163,8 @@ public struct KeyspaceStatus: Equatable, Sendable {
     /// The failures that the voters survive when all are up.
     public var tolerance: FailureTolerance { configuration.tolerance }
 
-    /// The further failures that they survive now. Nil if too many are down to elect an owner.
+    /// The further failures that the voters survive, given those that are down now. Nil if too many are down to elect
+    /// an owner.
     public var remainingTolerance: FailureTolerance? {
         configuration.tolerance(without: Set(voters.filter { !$0.isResponsive }.map(\.voter.id)))
     }

@@ -25,11 +25,11 @@ public struct AddressedMessage: Equatable, Sendable {
     }
 }
 
-/// The result of running some requests at the owner. Its messages are sent once the log is committed up to the state
-/// that it saw, and dropped if the owner steps down first.
+/// The result of running a batch of requests at the owner. Its messages are sent once the log is committed up to the
+/// state that the batch saw, and dropped if the owner steps down first.
 public struct Proposal: Sendable {
     public var ballot: Ballot
-    /// The payload of the entry. Empty for a batch that needs none.
+    /// The payload of the log entry. Empty for a batch that needs no entry.
     public var payload: [UInt8]
     /// Whether a quorum must confirm the owner after the batch ran. False only for LOCAL and NEAREST reads.
     public var needsRound: Bool
@@ -53,7 +53,7 @@ public struct Proposal: Sendable {
 public enum RunnerOrder: Sendable {
     /// Start from an empty state that serves nothing. Discard the old state and any snapshot walk.
     case reset
-    /// The next chunk of a snapshot, as it was written. Answer `loaded`.
+    /// Load the next chunk of a snapshot, as it was written, and answer `loaded`.
     case load([UInt8])
     /// The snapshot is complete. The next entries may repeat changes that it already contains.
     case finishLoading
@@ -61,8 +61,8 @@ public enum RunnerOrder: Sendable {
     case apply([[UInt8]], through: Int)
     /// The state is now a committed one, and may serve LOCAL and NEAREST reads until the next `reset`.
     case allowReads
-    /// The nodes of the current voters. The log's time steps only by the clocks of a majority of them, and a write needs
-    /// memory on all of them. It precedes `serve`.
+    /// The nodes of the current voters, sent before `serve`. The runner needs them because the log's time steps only by
+    /// the clocks of a majority of the voters, and a write needs memory on all of them.
     case noteVoters([UInt8])
     /// All entries have been applied: run requests, and propose the results under this ballot.
     case serve(Ballot)

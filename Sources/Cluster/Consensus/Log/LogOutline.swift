@@ -13,7 +13,7 @@ public struct LogOutline: Sendable {
     /// The first known position of each ballot, ascending.
     private var runs: [LogPosition]
     private var configurations: [(index: Int, value: Configuration)] = []
-    /// `start` is the sum of the sizes of all earlier entries.
+    /// The entries in memory. `start` is the sum of the sizes of all earlier entries.
     private var cache = Fifo<(item: LogItem, start: Int)>()
     private var cacheEnd = 0
 
@@ -28,7 +28,7 @@ public struct LogOutline: Sendable {
 
     public var snapshotIndex: Int { snapshot?.first.index ?? 0 }
 
-    /// Earlier entries are neither in memory nor on the disk.
+    /// The index of the oldest entry that can be read. Earlier entries are neither in memory nor on the disk.
     var firstAvailable: Int { min(cacheStart, snapshotIndex + 1) }
 
     public func position(at index: Int) -> LogPosition? {
@@ -38,12 +38,14 @@ public struct LogOutline: Sendable {
 
     func contains(_ position: LogPosition) -> Bool { self.position(at: position.index) == position }
 
-    /// Nil while the keyspace's first configuration applies.
+    /// The configuration in effect at `index`, and the index of its entry. Nil while the keyspace's first configuration
+    /// applies.
     func configuration(at index: Int) -> (index: Int, value: Configuration)? {
         configurations.last { $0.index <= index }
     }
 
-    /// At least one entry, if `first` is in memory and not after `through`.
+    /// The entries in memory from `first` on, up to `bytesMax`. Returns at least one if `first` is in memory and not
+    /// after `through`.
     func cached(from first: Int, through: Int, bytesMax: Int) -> [LogItem] {
         var items: [LogItem] = []
         var bytes = 0

@@ -8,7 +8,7 @@ final class VoterLog {
     let id: VoterID
     let context: ProtocolContext
     let firstConfiguration: Configuration
-    /// Valid while the log is empty.
+    /// The size of a state that was restored from a backup, if there is one. Valid only while the log is empty.
     let restoredBytes: Int?
     private(set) var outline: LogOutline
     private(set) var promised: Ballot
@@ -27,7 +27,7 @@ final class VoterLog {
     private var changes: [LogChange] = []
     /// The state after each write that has been requested and not yet synced.
     private var unsynced: [(lastIndex: Int, promised: Ballot)] = []
-    /// When the disk got a write of this log while it had none.
+    /// When `unsynced` last went from empty to non-empty; used to detect a stalled disk.
     private var unsyncedSinceMilliseconds: Int64 = 0
     private var writtenCommit: Int
 
@@ -193,7 +193,7 @@ final class VoterLog {
         context.output.diskRequests.append(DiskRequest(keyspace, .write(exchange(&changes, with: []))))
     }
 
-    /// The disk sees the operation after all changes so far.
+    /// Sends an operation to the disk, ordered after all changes made so far.
     func request(_ operation: DiskOperation) {
         flush()
         context.output.diskRequests.append(DiskRequest(keyspace, operation))
@@ -210,8 +210,8 @@ final class VoterLog {
 
     func evict(keepingBytes: Int) { outline.evict(through: min(commit, durableIndex), keepingBytes: keepingBytes) }
 
-    /// Some entries from `first` on, which must be available. Nil if they are on the disk, which then sends them to
-    /// `reader`.
+    /// Returns a batch of entries from `first` on, which must be available. Returns nil if they have to be read from
+    /// the disk, which then sends them to `reader`.
     func items(from first: Int, through: Int, for reader: DiskReader) -> [LogItem]? {
         guard invariant(first >= outline.firstAvailable, "a read of the discarded entry \(first)") else { return nil }
         let bytesMax = context.settings.messageBytes

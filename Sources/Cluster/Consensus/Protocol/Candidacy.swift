@@ -16,13 +16,13 @@ final class Candidacy {
     private var promises: [Source] = []
     /// The voters of every configuration seen so far.
     private var invited: [UInt8] = []
-    /// Chosen once the promises are a quorum.
+    /// The voter whose log this candidate adopts. Nil until the promises form a quorum.
     private var best: Source?
     private var fetchedMilliseconds: Int64 = 0
     /// The time of the last step forward.
     private(set) var progressMilliseconds: Int64
 
-    /// The log's promise is the new ballot.
+    /// The new ballot must already be the log's promise.
     init(_ log: VoterLog) {
         self.log = log
         ballot = log.promised
@@ -65,8 +65,9 @@ final class Candidacy {
         if context.faults.contains(.fillsSlots) { keepSlotsOfOlderLog() }
     }
 
-    /// A log qualifies if the promises that are no better form a Q1 of the voters that it names. Leaving out a better
-    /// one is the same as losing its message, and gets past an unfinished change whose new voters are gone.
+    /// Chooses the log to adopt; nil if none qualifies yet. A log qualifies if the promises whose logs are no better
+    /// form a Q1 of the voters that it names. Ignoring a better log is the same as losing its message, and lets the
+    /// election get past an unfinished change whose new voters are gone.
     private func choose() -> Source? {
         let faults = context.faults
         func isNoBetter(_ one: Source, than other: Source) -> Bool {

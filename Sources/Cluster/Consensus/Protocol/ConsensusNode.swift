@@ -18,7 +18,8 @@ public final class ConsensusNode {
     /// Ascending by keyspace.
     private var participants: [Participant] = []
     private var participantsByID: [KeyspaceID: Participant] = [:]
-    /// The participants that do not rest. The cost of a turn depends only on them.
+    /// The participants that are not resting, that is, waiting only for input. The cost of a turn depends only on
+    /// these.
     private var active: [Participant] = []
     private var reachableNodes: [UInt8] = []
     private var unixMilliseconds: Int64 = 0
@@ -28,7 +29,8 @@ public final class ConsensusNode {
     private var labels: [KeyspaceID: [UInt8]] = [:]
     /// The openings that wait while the right to vote is withheld.
     private var heldOpenings: [KeyspaceID] = []
-    /// The folders that were opened or made under the present right, which applies to each only once.
+    /// The folders that were opened or created under the current `VotingRight`. The right is applied to each folder
+    /// only once.
     private var ownFolders: Set<KeyspaceID> = []
     private var recoveries: [KeyspaceID: RecoveryOutcome] = [:]
     private var tickDueMilliseconds = Int64.min
@@ -135,7 +137,7 @@ public final class ConsensusNode {
         for participant in active where participant.catchUpDeadlineMilliseconds != nil {
             participant.catchUpDeadlineMilliseconds = catchUpDeadline
         }
-        // The resting keyspaces take turns.
+        // Each tick wakes a share of the resting keyspaces, so that each of them ticks once per idle interval.
         let period = Int(settings.idleTickMilliseconds / settings.heartbeatMilliseconds)
         tickCount += 1
         for participant in participants where participant.log.keyspace.rawValue % UInt64(period) == tickCount % period {
@@ -158,7 +160,8 @@ public final class ConsensusNode {
         }
     }
 
-    /// Each owner moves a few of its keyspaces. The interval is random, so that owners rarely act on the same figures.
+    /// Rebalances the votes and ownership of a few of this node's keyspaces. The interval is random, so that two owners
+    /// rarely act on the same load figures.
     private func balance() {
         let interval = context.settings.trafficWindowMilliseconds
         balanceDueMilliseconds = context.now + interval / 2 + Int64(context.random.below(Int(interval)))
@@ -241,7 +244,7 @@ public final class ConsensusNode {
         guard exchange(&context.votingRight, with: right) != right else { return }
         ownFolders = []
         let held = exchange(&heldOpenings, with: [])
-        // The disk may be answering an opening under the former right.
+        // Repeat the pending openings, because the disk may be answering them under the former voting right.
         for keyspace in openings.keys.sorted() where !held.contains(keyspace) { open(keyspace) { _ in } }
         for keyspace in held { requestOpening(keyspace) }
         for participant in participants {
@@ -261,7 +264,8 @@ public final class ConsensusNode {
         if participant.feed.phase != .absent { participant.feed.order(.close) }
     }
 
-    /// The node continues as another voter, because configurations in outdated logs still name the old id.
+    /// Deletes this node's obsolete copy. The node continues under a new voter id, because configurations in outdated
+    /// logs still name the old id.
     private func discardCopy(_ participant: Participant) {
         probe("a former voter deletes its copy")
         participant.log.request(.remove)
@@ -283,7 +287,7 @@ public final class ConsensusNode {
 
     private func recover(_ participant: Participant, as new: KeyspaceID, isTrial: Bool) {
         let log = participant.log
-        // A snapshot from another node is no state until the entries that complete it have arrived.
+        // A snapshot from another node is not a consistent state until the entries up to its last index have arrived.
         guard log.last.index > 0 || log.restoredBytes != nil, log.last.index >= (log.outline.snapshot?.lastIndex ?? 0)
         else { return refuseRecovery(as: new, damage: participant.loss) }
         let account = participant.recoveryAccount
@@ -399,7 +403,7 @@ public final class ConsensusNode {
 
     #endif
 
-    /// Starts an election without asking first. Any voter may do so at any time without harm to safety.
+    /// Starts an election without a pre-vote. Any voter may do so at any time without harm to safety.
     public func steal(_ keyspace: KeyspaceID) {
         guard let participant = participant(keyspace), participant.log.isVoter, participant.repair == nil else {
             return

@@ -1,5 +1,5 @@
-/// Moves the ownership to another voter without an election or a reload: at a stop, from a failing disk, at the
-/// operator's wish, after the traffic, or for balance.
+/// Moves the ownership to another voter without an election or a reload: when the node stops, when its disk fails, at
+/// the operator's request, to follow the traffic, or to balance the load.
 import A2Base
 
 /// Finds the region that sends most of a keyspace's requests.
@@ -53,7 +53,8 @@ final class HandOver {
     private let changes: VoterChanges
     private var context: ProtocolContext { log.context }
     private var state = State.idle(untilMilliseconds: .min)
-    /// The meter's two windows are also the least time for which an owner stays.
+    /// Measures where the requests come from. A region must dominate two windows, so an owner stays at least that long
+    /// before it follows the traffic.
     var traffic: TrafficMeter
 
     init(_ log: VoterLog, _ ownership: Ownership, _ changes: VoterChanges) {

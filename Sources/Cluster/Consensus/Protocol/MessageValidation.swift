@@ -2,7 +2,8 @@
 ///
 /// These checks need no state. `Participant` also compares a message with its log, before it changes anything.
 
-/// No run counts this far, and a node that counts on from here still writes numbers that it can read back.
+/// The limit for counters in messages. No process counts this far, and a node that continues from this value still
+/// writes numbers that it can read back.
 private let counterMax = 1 << 59
 
 extension VotingMessage {
@@ -35,7 +36,8 @@ extension VotingMessage {
 extension Ballot {
     fileprivate var defect: String? { counter > 0 && number <= counterMax ? nil : "the ballot \(self)" }
 
-    /// The ballots of a log ascend, and none is above the promise of its voter, which is this ballot.
+    /// Why a log is impossible for a voter that has promised this ballot; nil if it is possible. The ballots of a log
+    /// ascend, and none is above the promise.
     fileprivate func defect(ofLogAt position: LogPosition, followedBy items: [LogItem] = []) -> String? {
         if let defect { return defect }
         guard position == .start || (1...counterMax).contains(position.index) && position.ballot.counter > 0 else {

@@ -8,7 +8,8 @@ final class OwnerView {
         var hasReachedOwner = false
     }
 
-    /// Requests that were sent under another service may have been dropped.
+    /// Identifies one period in which an owner serves over one link. When it changes, earlier requests may have been
+    /// dropped.
     private struct Service: Equatable {
         let link: LinkEnd
         let ballot: Ballot
@@ -50,7 +51,8 @@ final class OwnerView {
     /// Ends the trust in an idle owner that is no longer known to be alive, and returns its node.
     func takeLapsedOwner() -> UInt8? { hasIdleOwner ? nil : idleReport.take()?.link.node }
 
-    /// A forwarder's log is empty, and a former voter's is out of date.
+    /// The latest known configuration. This node's log alone is not enough: a forwarder's is empty, and a former
+    /// voter's is out of date.
     var configuration: Configuration {
         guard let report = latest?.report,
             report.configurationIndex >= log.configurationIndex || report.ballot > log.last.ballot
@@ -85,7 +87,7 @@ final class OwnerView {
         var readers = copies.filter {
             $0.node == context.node ? $0.id == log.id && feed.allowsReads : context.isReachable($0.node)
         }
-        // A read then makes a former owner reload its state.
+        // If no copy can serve reads, route them to this node's own: a read makes a former owner reload its state.
         if readers.isEmpty { readers = copies.filter { $0.id == log.id } }
         var next = route
         next.owner = found?.link.node

@@ -9,7 +9,7 @@ final class FollowerProgress {
     let node: UInt8
     /// The voter that answers there. A node that has lost its folder answers as another.
     var voter: VoterID?
-    /// The next entry to send, and the last one that it has synced.
+    /// The index of the next entry to send, and of the last one that the follower has synced.
     var next: Int
     var matched = 0
     var round = 0
@@ -82,7 +82,8 @@ final class Ownership {
         return nil
     }
 
-    /// Nil for this node, and for a voter whose node has not answered or answers as another voter.
+    /// The progress of a voter. Nil for this node, and for a voter whose node has not answered or answers as another
+    /// voter.
     func follower(of voter: Voter) -> FollowerProgress? {
         follower(voter.node).flatMap { $0.voter == voter.id ? $0 : nil }
     }
@@ -93,7 +94,7 @@ final class Ownership {
         return (idleSinceMilliseconds ?? context.now) - heard < context.patienceMilliseconds(voter.node)
     }
 
-    /// Whether heartbeats would tell nothing: each follower has the whole log, or is known to be down.
+    /// Whether heartbeats are unnecessary: each follower has the whole log, or is known to be down.
     var isSettled: Bool {
         func isCurrent(_ follower: FollowerProgress) -> Bool {
             follower.matched == log.last.index && follower.sentCommit == log.commit && follower.isReady
@@ -111,7 +112,7 @@ final class Ownership {
         roundDueMilliseconds = .max
     }
 
-    /// Returns how long they were suspended.
+    /// Ends the idle period. Returns how many milliseconds the heartbeats were suspended; 0 if they were not.
     func resumeHeartbeats() -> Int64 {
         guard let since = idleSinceMilliseconds.take() else { return 0 }
         roundDueMilliseconds = context.now
@@ -190,7 +191,8 @@ final class Ownership {
         release()
     }
 
-    /// Continuous rounds postpone the heartbeat, which a follower that is being probed still needs.
+    /// Sends a heartbeat to each follower that is being probed, because continuous rounds postpone the regular
+    /// heartbeat.
     func tick() {
         for follower in followers where follower.isProbing { send([], to: follower) }
     }
@@ -240,8 +242,8 @@ final class Ownership {
         held.removeAll { $0.index <= commit && $0.round <= answered }
     }
 
-    /// A voter learns of a commit before its clients do. If this node then fails, that voter can still answer their
-    /// LOCAL reads, which must not be older than the reply.
+    /// Sends the commit index to a voter before the replies to that voter's clients. If this node then fails, the voter
+    /// can still answer their LOCAL reads, which must not be older than the reply.
     private func announceCommit(of index: Int, to node: UInt8) {
         guard let follower = follower(node), follower.sentCommit < index, !follower.isProbing else { return }
         send([], to: follower, round: Accept.unansweredRound)
@@ -290,7 +292,8 @@ final class Ownership {
         if follower.next == first, !follower.isProbing { send(items, to: follower) }
     }
 
-    /// The next heartbeat tries again, until a new snapshot has replaced the damaged entries.
+    /// Call when the entries for a follower cannot be read from the disk. Each heartbeat tries again, until a new
+    /// snapshot has replaced the damaged entries.
     func noteUnreadable(for node: UInt8) {
         guard let follower = follower(node), exchange(&follower.isReadingDisk, with: false) else { return }
         startProbing(follower, after: follower.next - 1)
@@ -314,7 +317,8 @@ final class Ownership {
 
     // MARK: Answers
 
-    /// Why an answer under this ballot is impossible. An owner's log and its rounds only grow, so a late one is not.
+    /// Why an answer under this ballot is impossible; nil if it is possible. An owner's log and its round number only
+    /// grow, so a late answer is never rejected.
     func contradiction(in answer: Accepted) -> String? {
         if answer.round > round { return "an answer to round \(answer.round), while the latest is \(round)" }
         return answer.end > log.last.index ? "an answer for entry \(answer.end) of a log of \(log.last.index)" : nil
@@ -351,7 +355,7 @@ final class Ownership {
             startProbing(follower, after: index)
             return send([], to: follower)
         }
-        // The heartbeats do not fit until it has the snapshot, so each of them renews the offer.
+        // The follower rejects heartbeats until it has the snapshot, so each rejection repeats the offer.
         startProbing(follower, after: mark.first.index)
         probe("an owner offers its snapshot")
         log.send(.snapshotOffer(ballot, mark), to: follower.node)

@@ -4,7 +4,7 @@ import A2Base
 extension Participant {
     // MARK: Taking over
 
-    /// Asking first keeps a voter that is merely cut off from deposing a working owner.
+    /// Starts the pre-vote, which keeps a voter that is merely cut off from deposing a working owner.
     private func askForSupport() {
         guard log.isVoter, isReady, !log.isDiskStalled else { return }
         role = .probing(supporters: [], highest: log.promised)
@@ -33,7 +33,8 @@ extension Participant {
         role = .candidate(Candidacy(log))
     }
 
-    /// A promise above the former owner's shows that an election has begun, or that this node has used the ballot.
+    /// Takes the next ballot as the successor of the owner whose log ends at `last`. Does nothing if this node has
+    /// promised a higher ballot: then an election has begun, or this node has already used the successor's ballot.
     func succeed(after last: LogPosition) {
         guard log.promised == last.ballot, log.last == last, last.ballot.voter != log.id, log.isVoter else { return }
         log.commit(through: last.index)
@@ -42,7 +43,8 @@ extension Participant {
         role = .successor
     }
 
-    /// This does not wait for the disk, which may hang. No process resumes a ballot, so this one is given up for good.
+    /// Passes the ownership to `successor` without waiting for the disk, which may hang. No process resumes a ballot
+    /// after a restart, so this node's ballot is given up for good.
     private func handOver(to successor: Voter) {
         probe("an owner has handed over")
         log.send(.handOver(last: log.last, successor: successor.id), to: successor.node)
@@ -169,7 +171,8 @@ extension Participant {
                 stepDown(because: "too few voters have answered")
                 break
             }
-            // A voter that lags may need entries from this disk. The heartbeats would keep the others from electing.
+            // A stalled owner steps down if it cannot hand over: a lagging voter may need entries from this disk, and
+            // the heartbeats would keep the others from starting an election.
             if log.isDiskStalled || context.losesPackets, tenure.handOver.isOverdue {
                 probe("a stalled owner cannot hand over")
                 stepDown(because: "it is stalled, and a hand-over has timed out")
@@ -181,7 +184,8 @@ extension Participant {
             sendOrReceive(.entryRequest(after: log.outline.snapshotIndex), to: owner)
         }
         draft.beginIfDue(isLogNeeded: tenure?.ownership.isFeedingFromDisk ?? false)
-        // The record also marks the previous write as durable, so that damage to it is not taken for a torn write.
+        // Log the commit index. That record also marks the previous write as durable, so that damage to it is not
+        // mistaken for a torn write.
         if log.isSynced { log.noteCommit() }
         reviewChanges()
         view.updateRoute(feed)
@@ -211,7 +215,7 @@ extension Participant {
     private func checkElectionTimer() {
         if let owner = view.takeLapsedOwner() {
             postponeElection()
-            // The silence of its link has used up the timeout already.
+            // The owner's link has already been silent for the election timeout, so do not wait that long again.
             if context.isLinked(owner), !context.isReachable(owner) {
                 electionMilliseconds -= context.settings.electionMilliseconds
             }
@@ -252,8 +256,9 @@ extension Participant {
         reviewCatchUp()
     }
 
-    /// Until this node has loaded the keyspace and votes, that is one failure closer to losing its quorum than the operator thinks.
-    /// Without an owner that feeds this node, waiting would change nothing.
+    /// Decides whether this node still reports that it is catching up. Until it has loaded the keyspace and votes, the
+    /// keyspace is one failure closer to losing its quorum than the operator thinks. The node gives up if no owner
+    /// sends it the log, because waiting would change nothing.
     private func reviewCatchUp() {
         guard var deadline = catchUpDeadlineMilliseconds else { return }
         let patience = context.settings.quorumLossMilliseconds
@@ -269,7 +274,8 @@ extension Participant {
             }
         }
         if !isLoaded, !feed.isIdle { deadline = context.now + patience }
-        // On a narrow link the owner's reports, even its first, wait behind the entries, so those are the sign of progress.
+        // On a slow link the owner's reports, even its first, queue behind the entries, so arriving entries count as
+        // progress.
         if log.commit < view.latest?.report.commit ?? .max {
             deadline = max(deadline, (draft.isReceiving ? context.now : acceptMilliseconds) + patience)
         }
@@ -326,7 +332,8 @@ extension Participant {
         log.lostEnd.map { "the log is unreadable from entry \(log.last.index + 1) on, and had \($0.index) entries" }
     }
 
-    /// Call when the repair is exhausted.
+    /// Describes the log that A2.KEYSPACE RECOVER would continue from, and what may be lost. Call when the repair is
+    /// exhausted.
     var recoveryAccount: RecoveryOutcome.Account {
         let last = log.last.index
         let owner = repair?.copiedNode.map { "node \($0)" } ?? "this node"
@@ -384,7 +391,8 @@ extension Participant {
                 let isUp = $0.node == context.node ? $0.id == log.id : context.isReachable($0.node)
                 return KeyspaceStatus.VoterStatus(voter: $0, lagEntries: 0, isResponsive: isUp)
             }
-        // A voter with a full disk still answers heartbeats, so only it knows that it cannot vote.
+        // A voter with a full disk or a damaged log still answers heartbeats, so only that voter knows that it cannot
+        // vote.
         if log.isDiskFull || log.lostEnd != nil, let own = voters.firstIndex(where: { $0.voter.id == log.id }) {
             voters[own].isResponsive = false
         }

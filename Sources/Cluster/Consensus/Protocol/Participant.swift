@@ -14,7 +14,7 @@ final class Participant {
         case predecessor(of: Voter)
     }
 
-    /// The answer that this node owes to the holder of its promise.
+    /// The answer that this node owes to the node whose ballot it has promised.
     private struct Acknowledgement {
         var node: UInt8
         /// The log equals the owner's up to here.
@@ -43,13 +43,15 @@ final class Participant {
     /// Something has happened since the last `flush`.
     var needsFlush = true
     var repair: PeerRepair?
-    /// The keyspace as which A2.KEYSPACE RECOVER continues this one, once the repair is exhausted.
+    /// A pending A2.KEYSPACE RECOVER: the id under which this keyspace continues once the repair is exhausted.
     var recovery: (keyspace: KeyspaceID, isTrial: Bool)?
-    /// Set until the node has the keyspace and its vote: the time at which it gives up, unless it is catching up then.
+    /// When this node stops waiting to load the keyspace and get its vote; progress extends it. Nil once the wait has
+    /// ended.
     var catchUpDeadlineMilliseconds: Int64?
     /// The commit index of the first owner that was heard.
     var catchUpIndex: Int?
-    /// Set while the node's turns pass this keyspace over.
+    /// The status at the time when the keyspace began to rest. Non-nil only while it rests, and the node's turns skip
+    /// it.
     var restingStatus: KeyspaceStatus?
 
     init(_ log: VoterLog, salvaged: [LogFragment], route: VoterRoute) {
@@ -225,7 +227,8 @@ final class Participant {
         if node == context.node { receive(message, from: node) } else { log.send(message, to: node) }
     }
 
-    /// Part of a large message has arrived. Heartbeats and answers are queued after it, so it counts as both.
+    /// Call when part of a large message has arrived from `node`. Heartbeats and answers are queued after that message,
+    /// so its progress counts as a heartbeat or an answer.
     func noteProgress(from node: UInt8) {
         view.noteProgress(from: node)
         if catchUpDeadlineMilliseconds != nil, acknowledgement?.node == node, hearsOwner {
@@ -297,8 +300,8 @@ final class Participant {
 
     /// Sends the answers whose contents are durable.
     func sendOwedAnswers() {
-        // A promise that a crash could undo would let the former owner commit. A damaged log would deny entries that
-        // this voter has acknowledged.
+        // Promise only after the sync, because a promise that a crash could undo would let the former owner commit.
+        // Never promise with a damaged log, which would deny entries that this voter has acknowledged.
         if let node = promiseRecipient, log.lostEnd == nil, log.isSynced || context.faults.contains(.promiseBeforeSync)
         {
             promiseRecipient = nil

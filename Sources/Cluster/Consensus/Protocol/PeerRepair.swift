@@ -49,7 +49,8 @@ final class PeerRepair {
 
     func noteIntactLog(of voter: VoterID) { intactVoters.insert(voter) }
 
-    /// A recovery asks for the voters, so that it can say whose logs it lacks.
+    /// Surveys the other nodes' logs and continues fetching. A recovery sets `asksForVoters` to probe for the voters
+    /// too, so that it can report whose logs it lacks.
     func tick(asksForVoters: Bool) {
         attachSalvaged()
         guard context.now >= surveyMilliseconds else { return }

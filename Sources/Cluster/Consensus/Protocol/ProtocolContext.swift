@@ -6,7 +6,7 @@ public struct ConsensusOutput: Sendable {
     public var events: [ConsensusEvent] = []
     public var diskRequests: [DiskRequest] = []
     public var messages: [(message: DirectMessage, node: UInt8)] = []
-    /// Direct links that the driver has to close: their node is in `rejections`.
+    /// Direct links that the driver has to close, because their node is in `rejections`.
     public var abandonedLinks: [LinkEnd] = []
     /// The nodes that have sent an impossible value, and so lose their links. Each also has a warning in `events`.
     public var rejections: [(node: UInt8, defect: String)] = []
@@ -30,14 +30,15 @@ final class ProtocolContext {
     var random: SeededRandom
     /// Monotonic milliseconds.
     var now: Int64 = 0
-    /// When the disk last finished a write of any keyspace. A queue of other keyspaces is no stall.
+    /// When the disk last finished a write of any keyspace. Waiting behind the writes of other keyspaces does not count
+    /// as a stall.
     var diskProgressMilliseconds: Int64 = 0
     var output = ConsensusOutput()
     /// By node.
     var links = [Link?](repeating: nil, count: 256)
     /// Ascending.
     var linkedNodes: [UInt8] = []
-    /// Empty until they are known.
+    /// The members of the cluster; empty until they are known.
     var members: [ClusterMember] = []
     var isRetiring = false
     var votingRight = VotingRight.granted
@@ -84,7 +85,7 @@ final class ProtocolContext {
         links[Int(node)].map { isRecent($0.heardMilliseconds, from: node) } ?? false
     }
 
-    /// Whether no link still carries a message that was sent before this time.
+    /// Whether every message that the linked nodes sent before the given time has arrived.
     func hasHeardLinks(since milliseconds: Int64) -> Bool {
         linkedNodes.allSatisfy { (links[Int($0)]?.confirmedMilliseconds ?? .max) >= milliseconds }
     }
@@ -109,7 +110,7 @@ final class ProtocolContext {
         output.events.append(.received(message.bytes, from: LinkEnd(node: node)))
     }
 
-    /// The link with `node` closes at the end of the turn.
+    /// Records an impossible message from `node`. The link with that node closes at the end of the turn.
     func reject(_ defect: String, from node: UInt8, in keyspace: KeyspaceID) {
         guard !output.rejections.contains(where: { $0.node == node }) else { return }
         output.rejections.append((node, defect))

@@ -80,7 +80,8 @@ final class RunnerFeed {
         phase = .serving(ballot)
         isPaused = false
         allowsReads = true
-        // The voters have just answered, but the last announcement may date from a silence before the election.
+        // Refresh the clocks: the voters have just answered, but the last announcement may date from a silence before
+        // the election.
         context.announceClocks()
         updateVoters()
         order(.serve(ballot))
@@ -130,7 +131,8 @@ final class RunnerFeed {
         phase = .unreadable
     }
 
-    /// For a node that is not the owner.
+    /// Call when a read waits at a node that is not the owner. If the runner's state is ahead of the commit, it is
+    /// reloaded.
     func noteWaitingRead() { if case .stopped = phase, position.index > log.commit { needsReload = true } }
 
     func noteLoaded() { awaitedCount -= 1 }

@@ -29,7 +29,7 @@ final class SnapshotDraft {
     private let feed: RunnerFeed
     private var context: ProtocolContext { log.context }
     private var state = State.none
-    /// Distinguishes the disk's answers for an abandoned draft.
+    /// The number of the current draft, so that the disk's answers for an abandoned draft can be ignored.
     private var number = 0
     private var isWriting = false
     /// The runner owes a chunk, possibly of an abandoned walk.
@@ -121,7 +121,8 @@ final class SnapshotDraft {
         write([chunk])
     }
 
-    /// A walk may have seen changes that are never committed, so it counts only once its last entry is.
+    /// Adopts a finished walk as the snapshot once its last entry is committed. Before that, the walk may contain
+    /// changes that are never committed.
     func advance() {
         guard case .walking(let walk) = state else { return }
         if feed.needsReload { return abandon() }

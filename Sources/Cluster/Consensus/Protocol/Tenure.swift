@@ -43,7 +43,8 @@ final class Tenure {
         ownership.tick()
         handOver.tick()
         if !handOver.isActive { changes.tick(dominantRegion: handOver.traffic.dominantRegion) }
-        // By then the applications of the nodes that are gone have expired.
+        // Become idle only after a quiet period, by the end of which the applications of nodes that are gone have
+        // expired.
         guard mayRest, !log.context.isRecent(activeMilliseconds, from: log.context.node), isSettled,
             ownership.isSettled, handOver.target() == nil
         else { return }

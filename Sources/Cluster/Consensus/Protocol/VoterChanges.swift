@@ -10,9 +10,9 @@ final class VoterChanges {
     private let ownership: Ownership
     private var context: ProtocolContext { log.context }
     private var applications: [UInt8: (application: Application, milliseconds: Int64)] = [:]
-    /// A vote that is to move to a node which has fewer, or away from an overdue one.
+    /// A pending move of a vote: to a node that votes in fewer keyspaces, or away from an overdue member.
     private var move: (from: UInt8, to: UInt8)?
-    /// No other voters are wanted.
+    /// The current voters are the wanted ones, so no change is needed.
     private(set) var isSettled = false
     /// The operator's voters that are not in the log yet. The requesting node repeats them until they are.
     private var request: (namedNodes: [UInt8]?, untilMilliseconds: Int64)?
@@ -27,14 +27,15 @@ final class VoterChanges {
         self.ownership = ownership
     }
 
-    /// Returns whether it is news.
+    /// Records a node's application. Returns whether it has changed, or the node had no recent one.
     func note(_ application: Application) -> Bool {
         let node = application.applicant.voter.node
         let wasPresent = isPresent(node)
         return applications.updateValue((application, now), forKey: node)?.application != application || !wasPresent
     }
 
-    /// An idle owner rarely asks for applications, so they do not age meanwhile.
+    /// The clock by which applications age. It stops while the owner is idle, because an idle owner rarely asks for
+    /// them.
     private var now: Int64 { ownership.idleSinceMilliseconds ?? context.now }
 
     func discount(idleMilliseconds: Int64) {
@@ -51,12 +52,12 @@ final class VoterChanges {
             .filter { !$0.isLeaving }
     }
 
-    /// Whether this node could pass its vote on.
+    /// Whether a reachable node that is not leaving could take over this node's vote.
     var hasHeir: Bool {
         context.linkedNodes.contains { context.isReachable($0) && applications[$0]?.application.isLeaving != true }
     }
 
-    /// Returns the reason for a refusal.
+    /// Begins a change that the operator has requested. Returns the reason if it is refused, and nil otherwise.
     func take(_ change: KeyspaceChange) -> String? {
         var configuration = log.configuration
         switch change {
@@ -68,7 +69,7 @@ final class VoterChanges {
             configuration.pinnedOwner = node
             append(configuration)
         case .voters(let nodes):
-            // A new owner has not heard from the other nodes yet.
+            // A new owner ignores the request until it has heard from the other nodes. The requesting node repeats it.
             guard !context.isRecent(ownership.sinceMilliseconds, from: context.node) || hasHeardAll else { return nil }
             do {
                 _ = try choice(scope: configuration.scope, home: nil).voters(named: nodes)
@@ -193,7 +194,8 @@ final class VoterChanges {
         return configuration.pinnedOwner == nil ? dominantRegion ?? present : present
     }
 
-    /// One node of each region that has no voter. A node that has a copy keeps it, and the others take turns.
+    /// Chooses a learner for each region that has no voter. Nodes with a disk or a copy are preferred, and otherwise
+    /// the choice varies by keyspace.
     private func learners(beside set: VoterSet) -> [UInt8] {
         func rank(_ application: Application) -> (Int, Int, Int, UInt64) {
             let node = application.applicant.voter.node
@@ -210,7 +212,8 @@ final class VoterChanges {
 
     var isBalancing: Bool { move != nil }
 
-    /// Begins to move a vote within its region, if a node there has at least two fewer.
+    /// Begins to move a vote within its region, if a node there votes in at least two keyspaces fewer. Returns whether
+    /// it has.
     func balance() -> Bool {
         let configuration = log.configuration
         let voters = configuration.voters
@@ -231,8 +234,8 @@ final class VoterChanges {
         return true
     }
 
-    /// Whether the node has acknowledged what was committed a round trip ago. If the nearer voters commit without it,
-    /// it can never show more under steady writes.
+    /// Whether the voter has acknowledged the entries that were committed a round trip ago. Under steady writes, a
+    /// distant voter can never be more current than that if the nearer voters commit without it.
     func isKeepingUp(_ voter: Voter) -> Bool {
         if voter.id == log.id { return true }
         let roundTrip = context.faults.contains(.ignoresRoundTrip) ? 0 : context.roundTripMilliseconds(voter.node)
@@ -264,7 +267,8 @@ final class VoterChanges {
         guard let fallback = choose(self.choice(scope: .automatic, home: home)) else { return nil }
         probe("too few nodes remain for a commit scope")
         if !configuration.voters.allSatisfy(available.contains) { return fallback }
-        // More voters are better, unless they would end the commits in two regions that GLOBAL has promised.
+        // Switch to the fallback if it has more voters, unless that would break GLOBAL's promise to commit in two
+        // regions.
         if configuration.scope == .global, configuration.current.commitsAcrossRegions { return nil }
         return fallback.voters.count > configuration.voters.count ? fallback : nil
     }

@@ -42,7 +42,7 @@ public struct Ballot: Hashable, Comparable, Sendable, CustomStringConvertible {
         elected = voter
     }
 
-    /// Counts elections and hand-overs, for people.
+    /// The number of elections and hand-overs so far, as shown to operators.
     public var number: Int { counter + succession }
 
     public var description: String { succession == 0 ? "\(counter).\(voter)" : "\(counter)+\(succession).\(voter)" }

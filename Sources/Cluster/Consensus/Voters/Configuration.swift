@@ -98,7 +98,8 @@ public struct Configuration: Equatable, Sendable {
         return old + (next?.voters ?? []).filter { voter in !old.contains { $0.id == voter.id } }
     }
 
-    /// Whether the voters stay, or a change of them begins or ends. Only then do the quorums of both intersect.
+    /// Whether this configuration may directly follow `former`: the voters stay the same, or a change of them begins or
+    /// ends. Only then do the quorums of both intersect.
     func mayFollow(_ former: Configuration) -> Bool {
         guard let awaited = former.next else { return current == former.current }
         return current == awaited && next == nil

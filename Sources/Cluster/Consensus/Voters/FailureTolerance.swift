@@ -3,11 +3,11 @@
 /// To survive means that the remaining voters can both elect an owner and commit.
 
 public struct FailureTolerance: Equatable, Sendable, CustomStringConvertible {
-    /// Any this many voters may fail.
+    /// The number of voters that may fail, whichever they are.
     public var nodes: Int
-    /// Any this many regions may fail.
+    /// The number of regions that may fail, whichever they are.
     public var regions: Int
-    /// Any this many voters may fail in addition to any one region.
+    /// The number of voters that may fail in addition to any one region.
     public var nodesBesideRegion: Int
     /// One voter may fail in every region at once.
     public var survivesNodePerRegion: Bool
@@ -31,13 +31,15 @@ extension Configuration {
                 nodes: 0, regions: 0, nodesBesideRegion: 0, survivesNodePerRegion: false)
     }
 
-    /// The further failures that are survived. Nil if those of `down` are already too many.
+    /// The further failures that are survived while the voters in `down` have failed. Nil if those are already too
+    /// many.
     public func tolerance(without down: Set<VoterID>) -> FailureTolerance? {
         guard survives(down) else { return nil }
         let up = voters.filter { !down.contains($0.id) }
         let regions = Set(up.map(\.region)).sorted().map { name in up.filter { $0.region == name }.map(\.id) }
         var fatalRegionsMin = regions.count
-        // A joint configuration may have twice the usual regions, and no layout survives more than three.
+        // Try sets of at most four regions: a joint configuration may have twice the usual regions, and no layout
+        // survives the loss of more than three.
         for mask in 1..<1 << regions.count where mask.nonzeroBitCount < min(fatalRegionsMin, 5) {
             let lost = regions.indices.filter { mask >> $0 & 1 == 1 }.flatMap { regions[$0] }
             if !survives(down.union(lost)) { fatalRegionsMin = mask.nonzeroBitCount }
@@ -63,7 +65,8 @@ extension Configuration {
 }
 
 extension VoterSet {
-    /// Fails voters in the worst order: the zone majorities that take the fewest failures go first.
+    /// The number of further voter failures that are survived in the worst case. The zones that lose their majority
+    /// with the fewest failures fail first.
     fileprivate func survivedNodes(_ down: Set<VoterID>) -> Int {
         let decisive = zones.map { zone in zone.filter { !down.contains($0.id) }.dropFirst(zone.count / 2) }
         var failed = down

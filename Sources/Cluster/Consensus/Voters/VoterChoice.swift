@@ -31,7 +31,8 @@ struct VoterChoice {
     /// Chooses automatically if `nodes` is nil.
     func voters(named nodes: [UInt8]?) throws(VoterChoiceError) -> VoterSet {
         let set = if let nodes { try named(nodes) } else { try automatic() }
-        // The ids come from the applicants, and no node could read a configuration that repeats one.
+        // Refuse duplicate voter ids. The applicants supply them, and no node could decode a configuration that repeats
+        // one.
         guard Set(set.voters.map(\.id)).count == set.voters.count else {
             throw VoterChoiceError(message: "two nodes have the same voter id: start one with an empty data directory")
         }

@@ -17,7 +17,7 @@ public struct ForwardedRequest {
     /// The data that the items are about. A request with partitions has a single item.
     enum Extent: Equatable {
         case slots
-        /// The home must serve all of them.
+        /// The home must serve all of these partitions.
         case served(PartitionSet)
         /// WAIT also asks about partitions that the home has given up.
         case written(PartitionSet)
@@ -49,7 +49,7 @@ public struct ForwardedReply {
     public enum Ending: UInt8 {
         /// The items without a reply have not run.
         case finished
-        /// Nothing has run.
+        /// Nothing has run, because the home lacks the text of a script that the request names.
         case needsScripts
         /// The items without a reply have not run, and the node accepts no more.
         case stopping
@@ -59,16 +59,17 @@ public struct ForwardedReply {
         case overflowed
     }
 
-    /// With more replies than this, a home runs no further item, and the origin waits until its client has read them.
+    /// Once the replies exceed this size, a home runs no further item, and the origin waits until its client has read
+    /// them.
     static let bytesMax = 1 << 20
 
     var ending: Ending
-    /// A transaction may have selected another.
+    /// The session's database after the request, because a transaction may have run SELECT.
     var database = 0
     /// The command that undoes a blocking pop, in case its client has disconnected.
     var restitution: [[UInt8]] = []
     var scriptCalls: ScriptCalls = []
-    /// Each with its length.
+    /// The encoded replies, each preceded by its length.
     var replies: [UInt8] = []
 
     public init(_ ending: Ending) { self.ending = ending }
@@ -81,15 +82,17 @@ public struct ForwardedMessage {
         case cancel
         /// The client has disconnected.
         case release
-        /// Nil ends the subscription. A new one is answered by an empty reply if awaited, and else by `invalidate`.
+        /// Sets the client's CLIENT TRACKING BCAST options; nil ends the subscription. The home confirms a new
+        /// subscription with an empty reply if `isAwaited`, and otherwise with `invalidate`.
         case subscribe(BroadcastTracking?, isAwaited: Bool)
-        /// To the former home of these partitions.
+        /// During a handover, asks the former home of these partitions for their version vectors.
         case askVersions(PartitionSet)
-        /// To their next home, which answers `caughtUp` or `stillBehind`.
+        /// Asks the next home to catch up with these version vectors. It answers `caughtUp` or `stillBehind`.
         case awaitVersions([Int: VersionVector])
 
         case reply(ForwardedReply)
-        /// Not final. The next home needs `body`, in which XREAD's `$` is resolved.
+        /// The command has blocked, and its reply follows later. If the home changes, the next one gets `body`, in
+        /// which XREAD's `$` is resolved.
         case blocked(timeoutMilliseconds: Int64, body: [UInt8])
         /// Nil means all keys.
         case invalidate([[UInt8]]?)

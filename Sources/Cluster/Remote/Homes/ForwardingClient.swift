@@ -12,7 +12,7 @@ final class ForwardingClient {
         let extent: ForwardedRequest.Extent
         var hasScriptTexts = false
         var isCancelled = false
-        /// None while the command is blocked at the home.
+        /// When the reply counts as lost. There is no deadline while the command is blocked at the home.
         var deadlineMilliseconds = Int64.max
     }
 
@@ -20,22 +20,24 @@ final class ForwardingClient {
     struct Writes {
         let link: LinkEnd
         var partitions: PartitionSet
-        /// The reply to the latest WAIT, unless the client has written since.
+        /// The replica count that the latest WAIT returned, unless the client has written since.
         var confirmedCount = 0
     }
 
     let remote: RemoteClient
-    /// The links whose other ends may have a session for it, and those that know its `BroadcastTracking`.
+    /// The links whose other ends may have a session for this client, and those that know its `BroadcastTracking`.
     private(set) var visited: [LinkEnd] = []
     var subscribed: [LinkEnd] = []
     var parts: [Part] = []
-    /// The links that still owe the reply to a request that has timed out. Until it comes, they get no other.
+    /// The links that still owe the reply to a request that has timed out. Until it arrives, they get no other request
+    /// of this client.
     var overdue: [LinkEnd] = []
 
     private var writes: [Writes] = []
-    /// Written at homes that have passed these partitions on, and have since gone.
+    /// The partitions that the client wrote at homes which then dropped them, and whose links have since closed.
     private var passedOn = PartitionSet()
-    /// The lowest count that is known for writes at homes that were lost.
+    /// The lowest replica count that WAIT had confirmed for writes at homes that were then lost. The next WAIT takes
+    /// it.
     private var lostCount: Int?
 
     init(_ remote: RemoteClient) { self.remote = remote }
@@ -68,7 +70,8 @@ final class ForwardingClient {
         if let index = writes.firstIndex(where: { $0.link == link }) { writes[index].confirmedCount = count }
     }
 
-    /// `held` is what the node held last. It has dropped the rest only after their planned holders had all of it.
+    /// Call when the link to a home has closed. `held`: the partitions that the home held last. It dropped the others
+    /// only after their planned holders had all its writes.
     func noteClosed(_ link: LinkEnd, held: PartitionSet) {
         visited.removeAll { $0 == link }
         overdue.removeAll { $0 == link }

@@ -28,7 +28,7 @@ public final class HomeDestination: RemoteDestination {
     private var nextDeadlineMilliseconds = Int64.max
     private var messages: [(link: LinkEnd, message: ForwardedMessage)] = []
 
-    /// How often a refused batch is sent again, and a handover looks at the requests under way.
+    /// The interval at which a refused batch is sent again, and at which a handover checks the requests under way.
     private static let retryMilliseconds: Int64 = 5
     /// How long a failing home has to confirm that it has withdrawn a request, once another can take over.
     private static let withdrawalMillisecondsMax: Int64 = 1000
@@ -116,7 +116,8 @@ public final class HomeDestination: RemoteDestination {
         }
     }
 
-    /// Every holder sees a write. A client needs the report of the node that answers its reads, and no other.
+    /// Whether this loop reads the key from the node on `link`. Every holder sees a write, but a tracking client needs
+    /// the invalidation only from the node that answers its reads.
     public func isRead(_ key: [UInt8], on link: LinkEnd) -> Bool {
         key.withView { key in
             let partition = Slots.partition(of: key)
@@ -172,8 +173,8 @@ public final class HomeDestination: RemoteDestination {
         nextTickMilliseconds = min(nextTickMilliseconds, now + Self.retryMilliseconds)
     }
 
-    /// False while the piece is refused here. A home forms its quorums in its own region, so one elsewhere
-    /// could miss the quorum writes of this region.
+    /// Whether the piece may be sent; false if it has to be refused for now. A quorum command must not go to a home in
+    /// another region, which forms its quorums there and could miss the quorum writes of this region.
     @inline(__always)
     private func mayAssign(_ piece: RemoteBatch.Piece, of batch: RemoteBatch) -> Bool {
         // The links of a loop open with its first relayed command.
@@ -223,7 +224,8 @@ public final class HomeDestination: RemoteDestination {
         return nil
     }
 
-    /// Sends the piece to the home of its first partition. A new piece has the partitions of the other homes.
+    /// Sends the piece to the home of its first partition, and splits the partitions of the other homes off into a new
+    /// piece.
     private func divide(_ index: Int, of batch: RemoteBatch, _ partitions: PartitionSet, _ client: ForwardingClient) {
         if partitions.intersects(routes.down) { return failAsDown(index, of: batch) }
         // A flush must not begin while it may be unable to finish.
@@ -241,7 +243,8 @@ public final class HomeDestination: RemoteDestination {
         add(index, of: batch, to: link, scope: scope, client)
     }
 
-    /// No home but the one that got the first WATCH has seen every write since. Elsewhere, the transaction fails.
+    /// Updates the client's watch, and returns whether the piece may be sent on `link`. Only the home that got the
+    /// first WATCH has seen every write since, so a piece for another home is answered here, and the transaction fails.
     private func keepsWatch(_ index: Int, of batch: RemoteBatch, on link: LinkEnd, _ client: ForwardingClient)
         -> Bool
     {
@@ -262,7 +265,8 @@ public final class HomeDestination: RemoteDestination {
             if scope != nil { return }
             client.parts[part].pieces.append(index)
         } else {
-            // Only the home of the first unfinished command can bring the replies that are held closer to the client.
+            // While large replies are held, send only the first unfinished command: only its reply lets them be passed
+            // to the client.
             if batch.hasLargeReplies && !client.parts.isEmpty || client.overdue.contains(link) { return }
             var extent: ForwardedRequest.Extent = scope.map { batch.mayBlock ? .written($0) : .served($0) } ?? .slots
             if case .relay = batch.purpose { extent = .wholeNode }
@@ -382,7 +386,7 @@ public final class HomeDestination: RemoteDestination {
             }
         }
         guard client.parts.isEmpty else { return }
-        // The home that has refused knows of a change that this node has yet to learn.
+        // After a refusal, wait before the next round: the home knows of a change that this node has yet to learn.
         let isRefused = batch.refusedSinceMilliseconds != nil && batch.interruption == nil
         if isRefused { wait(client, now: now) } else { report(.roundEnded, of: client.remote) }
     }
@@ -411,7 +415,8 @@ public final class HomeDestination: RemoteDestination {
         return count
     }
 
-    /// Any of the pieces may have run. A read is sent again, unless it could then see a write that follows it.
+    /// Handles a request whose reply is lost, so that any of its pieces may have run. Writes get UNCERTAIN. A read is
+    /// sent again, unless it could then see a write that follows it in the batch.
     private func lose(_ part: ForwardingClient.Part, of batch: RemoteBatch, _ client: ForwardingClient, now: Int64) {
         var written = PartitionSet()
         for index in part.pieces.reversed() {
@@ -484,7 +489,8 @@ public final class HomeDestination: RemoteDestination {
         nextTickMilliseconds = routes.isHandingOver ? now + Self.retryMilliseconds : nextDeadlineMilliseconds
     }
 
-    /// The commands that have not started there then run at the next home, without an error.
+    /// Cancels the clients' requests at a failing home. The commands that have not started there then run at the next
+    /// home, without an error.
     private func withdraw(_ users: [ForwardingClient], from link: LinkEnd, now: Int64) {
         for client in users {
             guard let place = client.parts.firstIndex(where: { $0.link == link }) else { continue }

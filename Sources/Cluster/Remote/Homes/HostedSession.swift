@@ -60,7 +60,8 @@ public final class HostedSession {
     /// The slots of the items after that one.
     public var laterSlots: ArraySlice<UInt16> { request?.slots.dropFirst(replyEnds.count + 1) ?? [] }
 
-    /// `codeVersions` returns those of the stored libraries, or nil while that would block.
+    /// Starts a request. `codeVersions` returns the version vector of the stored function libraries, or nil while
+    /// reading it would block.
     public func begin(_ request: ForwardedRequest, restorer: SessionRestorer, codeVersions: () -> VersionVector?) {
         precondition(self.request == nil, "a session has two requests")
         self.request = request
@@ -76,7 +77,7 @@ public final class HostedSession {
             return
         }
         if !request.context.loadScripts(on: node) { ending = .needsScripts }
-        // The origin asks again, until its FUNCTION LOAD has arrived.
+        // Run nothing until the origin's FUNCTION LOAD has been replicated here. The origin sends the request again.
         let needed = request.context.codeVersions
         if !needed.stamps.isEmpty, codeVersions()?.covers(needed) != true { ending = .finished }
     }
@@ -125,7 +126,7 @@ public final class HostedSession {
                 let flags = session.pointee.transaction?.flags ?? command.pointee.flags
                 progress = stopsForRecovery(flags) ? .postponed : start(command, arguments)
             })
-        // While the script thread runs the transaction, it has the session too.
+        // Leave a suspended transaction alone, because the script thread is still using the session.
         if item.isTransaction, progress != .suspended { _ = session.pointee.endTransaction() }
         return progress
     }
@@ -151,7 +152,8 @@ public final class HostedSession {
         return request.isRelayed && request.context.database >= node.clientDatabaseCount ? .databaseOutOfRange : nil
     }
 
-    /// Only the writes of a tracking session are attributed to it, which NOLOOP needs.
+    /// Sets up client tracking for the next item. NOLOOP needs it for writes too, because writes are attributed only to
+    /// a session that tracks.
     private func track(isRead: Bool, skipsOwnWrites: Bool) {
         guard isRead || skipsOwnWrites || session.pointee.tracking != nil, session.pointee.tracking?.mode != .broadcast
         else { return }
@@ -181,7 +183,8 @@ public final class HostedSession {
         self.ending = ending
     }
 
-    /// The output now ends with a reply that takes the place of another, and the later replies are about to follow.
+    /// Shifts the recorded ends of replies after one reply was replaced by another. Call when the output ends with the
+    /// new reply, before the later replies are appended again.
     public func noteReplacedReply(endingAt formerEnd: Int) {
         let growth = reply.pointee.outputBytes - formerEnd
         for index in replyEnds.indices where replyEnds[index] >= formerEnd { replyEnds[index] += growth }

@@ -9,12 +9,12 @@ import A2RESP
 extension RemoteBatch {
     public enum Purpose {
         case commands
-        /// One command for one keyspace after the other, up to the first error.
+        /// Runs one command in each keyspace in turn, up to the first error.
         case gathering(Command.Reference, KeyMigrationOutcome?)
         /// The reply of CLIENT TRACKING waits until each target has answered, or has failed to.
         case subscription
         case relay(node: UInt8)
-        /// Pushes back the element that was popped for a client that has gone.
+        /// Pushes back the element that was popped for a client that has disconnected.
         case restitution
     }
 
@@ -29,7 +29,7 @@ extension RemoteBatch {
         case slot(Int)
         /// See `Destination.shared`.
         case shared(slot: Int)
-        /// The homes of all these. The piece is divided before it is sent.
+        /// The homes of all these partitions. The piece is divided among them before it is sent.
         case partitions(PartitionSet)
         /// The home of this partition, which also covers the following ones that it is the home of.
         case scan(partition: Int)
@@ -120,7 +120,7 @@ struct KeyParts {
     private(set) var order: [Int] = []
 
     init(_ split: KeySplit, _ arguments: Arguments, keysEnd: Int, database: Int) {
-        // The last place is for the keys that the node asked answers for.
+        // The extra last element is for the keys whose target is neither a slot nor a strong keyspace.
         var groupsByPartition = [Int?](repeating: nil, count: Slots.partitionCount + 1)
         var groupsByKeyspace: [KeyspaceID: Int] = [:]
         var strongKeys: [(id: KeyspaceID, place: Int)] = []

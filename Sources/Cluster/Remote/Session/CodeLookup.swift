@@ -20,7 +20,8 @@ struct CodeLookup {
 
     private static let loadedMax = 1000
 
-    /// The other node may have the script from a third node's EVAL. A hash that no text has makes it reply NOSCRIPT.
+    /// The call's arguments with a hash that no script has, so that the other node replies NOSCRIPT. With the real hash
+    /// it might run the script, which it may have from a third node's EVAL.
     static func withUnknownHash(_ arguments: Arguments) -> [[UInt8]] {
         var words = arguments.words
         words[1] = Array(repeating: UInt8(ascii: "0"), count: 40)

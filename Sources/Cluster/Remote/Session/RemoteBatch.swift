@@ -18,7 +18,7 @@ public final class RemoteBatch {
     }
 
     public let purpose: Purpose
-    /// The session's, with the effects of the batch so far.
+    /// The session's token state, including the effects of the batch so far.
     public var tokens: TokenSession
     private var tokenUse: TokenUse?
     public private(set) var context: SessionContext
@@ -26,13 +26,13 @@ public final class RemoteBatch {
     /// The keyspace in which the client was watching keys when the batch began.
     public private(set) var watchedKeyspace: KeyspaceID?
     public var pieces: [Piece] = []
-    /// The scripts that it names, and the Unix time at which the last call of a script joined.
+    /// The scripts that the batch calls, and the Unix time at which the last call of a script was appended.
     public private(set) var scripts: [Script] = []
     public private(set) var scriptMilliseconds: Int64?
     public var scriptCalls: ScriptCalls = []
     /// Keys whose cached values the client has to drop, because no later write would invalidate them.
     public var uncachedKeys: [[UInt8]] = []
-    /// The keys that its scripts read belong to `uncachedKeys`.
+    /// The keys that the batch's scripts read must be reported and added to `uncachedKeys`.
     public private(set) var needsReadKeys = false
     /// Kept for a command that may block, whose permissions are checked again while it waits.
     public private(set) var blockingCommand: Transaction?
@@ -42,9 +42,9 @@ public final class RemoteBatch {
     public private(set) var startMilliseconds: Int64 = 0
     /// The timeout of the batch's command, once that has blocked.
     var timeoutMilliseconds: Int64 = 0
-    /// Its replies are passed on after each round, which also shows whether the client is still there.
+    /// The batch's replies are passed on after each round, which also shows whether the client is still connected.
     public var isSlow = false
-    /// Since when it has been refused without any of it running.
+    /// Since when the batch has been refused without any of it running; nil if it is not being refused.
     var refusedSinceMilliseconds: Int64?
     /// The batch has one command, which may wait for an event: a blocking command or WAIT.
     public private(set) var mayBlock = false
@@ -178,7 +178,8 @@ public final class RemoteBatch {
         note(item, reply)
     }
 
-    /// With the replies of the keyspaces, a flush that fails at every home still counts as begun.
+    /// Adds the replies gathered from the strong keyspaces to the command, and returns how to merge all its replies.
+    /// With them, a flush that fails at every home still counts as begun.
     private func appendGathered(_ replies: [[UInt8]]?, to merge: SpreadRule.Merge) -> ReplyMerge {
         if merge == .sum, let replies {
             context.countsStrongKeys = true
@@ -217,7 +218,8 @@ public final class RemoteBatch {
             sourceLogin = [session.pointee.user.name, session.pointee.sourcePassword]
         }
         guard session.pointee.tracking != nil, !command.pointee.flags.contains(.write) else { return }
-        // Only the copy could report a later write, and it may be far behind.
+        // The client must not cache these keys: only this cluster's copy could report a later write, and it may be far
+        // behind.
         command.pointee.forEachKey(arguments) { index, _ in uncachedKeys.append(arguments[index].array) }
     }
 
@@ -233,14 +235,14 @@ public final class RemoteBatch {
         note(Item(firstPiece: pieces.count - 1, merge: .single), reply)
     }
 
-    /// The client gets none of their replies.
+    /// Makes the batch send one command to each of the targets. The client gets none of the replies.
     func appendCopies(of words: [[UInt8]], for targets: [Target], mayWrite: Bool) {
         let bytes = encode([]) { $0.append(words: words) }
         pieces = targets.map { Piece(bytes: bytes, target: $0, mayWrite: mayWrite) }
         isComplete = true
     }
 
-    /// Relayed commands inspect one node's copy, and leave no trace on it.
+    /// Appends the commands of A2.RELAY. They inspect one node's copy, and leave no trace on it.
     func appendRelayed(_ commands: [[[UInt8]]], to node: UInt8) {
         context.consistency = .local
         context.isNoTouch = true
@@ -288,7 +290,8 @@ public final class RemoteBatch {
                 appendTracked(command, arguments)
             }
             piece.mayWrite = transaction.hasWrites
-            // A later WATCH in this batch could be taken for the one that this transaction depends on.
+            // End the batch here, because a later WATCH in it could be mistaken for the one that this transaction
+            // depends on.
             if isWatching {
                 piece.watchRole = .guardedTransaction
                 isComplete = true
@@ -298,7 +301,7 @@ public final class RemoteBatch {
             piece.bytes = encode(watchFlag) { $0.append(command: arguments) }
             piece.watchRole = isWatching ? .furtherWatch : .firstWatch
             session.pointee.noteWatch(at: place)
-            // The next request needs the owner's token.
+            // End the batch here, because the next request needs the token with which the owner answers this WATCH.
             if case .keyspace = target { isComplete = true }
             // Another node holds the keys, but only this one can evict the client.
             session.pointee.watchedBytes += arguments.totalBytes + (arguments.count - 1) * Session.registrationBytes
@@ -339,9 +342,11 @@ public final class RemoteBatch {
         body.append(command: arguments)
     }
 
-    /// A reader is registered before its read, so the next write finds it. An earlier write may end the registration,
-    /// and its invalidation then follows the reply. That is not so for a blocked client, and a stale read can be older
-    /// than an invalidation that has been delivered. Only the owner knows the keys that a script reads.
+    /// Tracks the strong keys that a command reads, for client-side caching. The reader is registered before its read,
+    /// so the next write finds it. An earlier write may end the registration, and its invalidation then follows the
+    /// reply. That order does not hold for a blocked client, and a stale read can be older than a delivered
+    /// invalidation, so their keys go to `uncachedKeys`. So do the keys that a script reads, which only the owner
+    /// knows.
     private func trackStrongReads(
         _ command: Command.Reference, arguments: Arguments, session: UnsafeMutablePointer<Session>, node: Node,
         where isStrong: (_ index: Int) -> Bool = { _ in true }
@@ -413,14 +418,15 @@ public final class RemoteBatch {
         }
     }
 
-    /// The next home gets the blocked command in this form.
+    /// Replaces the blocked command by the form in which the next home gets it.
     public func replaceCommand(with bytes: [UInt8]) {
         let first = body.count
         body.append(bytes)
         pieces[0].bytes = first..<body.count
     }
 
-    /// These pieces have not run, and their keys are elsewhere now. A watch has missed the writes since then.
+    /// Marks pieces that have not run for routing again, because their keys are elsewhere now. A watch on those keys is
+    /// lost, because it has missed the writes since then.
     public func routeAgain(_ indexes: [Int]) {
         if case .gathering = purpose { return pieces.removeAll() }
         for index in indexes {
@@ -437,7 +443,8 @@ public final class RemoteBatch {
 
     // MARK: Replies
 
-    /// Takes counted replies for the first of these pieces, and returns their number. The others are pending again.
+    /// Assigns the length-prefixed replies in `counted` to the first of these pieces, and returns how many there were.
+    /// The other pieces are pending again.
     public func answer(_ indexes: [Int], withCounted counted: [UInt8], on node: Node) -> Int {
         let bytes = replies.count + counted.count
         if bytes > RequestMemory.bytesMin, bytes > RequestMemory(node).temporaryBytesMax { hasOverflowed = true }
@@ -556,7 +563,7 @@ public final class RemoteBatch {
             return nil
         }
         let output = takeOutput(itemCount: count, &random)
-        // The time that the client takes to read is no refusal.
+        // The time that the client takes to read these replies must not count as time for which the batch was refused.
         refusedSinceMilliseconds = nil
         var kept = ByteBuffer()
         for index in pieces.indices where pieces[index].state != .pending {

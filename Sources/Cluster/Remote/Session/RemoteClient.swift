@@ -28,7 +28,7 @@ public final class RemoteClient {
     /// Nil once it has disconnected.
     public internal(set) var address: ClientAddress?
     public internal(set) var batch: RemoteBatch?
-    /// Nil if that watch is lost, which fails the client's next transaction.
+    /// Where the client's keys are watched. Nil if the watch is lost, which fails the client's next transaction.
     public var watch: Watch?
     /// Nil unless it tracks with BCAST.
     public internal(set) var broadcast: BroadcastTracking?

@@ -14,7 +14,7 @@ open class RemoteDestination {
         case invalidated(keys: [[UInt8]]?)
     }
 
-    /// `RemoteSession` takes them.
+    /// The pending reports for clients, which `RemoteSession` takes.
     var reports: [(client: RemoteClient, report: Report)] = []
 
     public init() {}
@@ -23,19 +23,19 @@ open class RemoteDestination {
 
     open func serves(_ target: RemoteBatch.Target) -> Bool { false }
 
-    /// Sends or answers pending pieces, the first of which it serves. Exactly one `roundEnded` follows. A round that
-    /// answers nothing has to take some time.
+    /// Sends or answers pending pieces; the first pending piece is always one for this destination. Exactly one
+    /// `roundEnded` follows. A round that answers nothing must not end at once.
     open func startRound(of batch: RemoteBatch, for client: RemoteClient, now: Int64) {}
 
     /// Ends the round of a blocking command early. Its piece becomes pending only once it is known not to have run.
     open func cancelWait(of client: RemoteClient, now: Int64) {}
 
-    /// The connection is closing during a round, so commands that are still queued need not start. `isExpelled`: this
-    /// node closes it.
+    /// Call when the connection closes during a round, so that commands that are still queued need not start.
+    /// `isExpelled`: this node closes the connection, rather than the client.
     open func abandon(_ client: RemoteClient, isExpelled: Bool, now: Int64) {}
 
-    /// `RemoteClient.broadcast` has changed. Returns the targets that have to confirm it if it `isAwaited`. Otherwise
-    /// the client's whole cache is invalidated once they know.
+    /// Call when `RemoteClient.broadcast` has changed. If `isAwaited`, returns the targets that have to confirm the
+    /// change. Otherwise the client's whole cache is invalidated once the other nodes have the change.
     open func subscribe(_ client: RemoteClient, isAwaited: Bool) -> [RemoteBatch.Target] { [] }
 
     /// The client has disconnected, and its last batch has ended.

@@ -27,7 +27,7 @@ public final class RemoteSession {
     /// A client's connection, during one of its commands.
     public typealias Caller = (session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>)
 
-    /// For the clients that have not chosen one.
+    /// The consistency for the clients that have not chosen one.
     public var defaultConsistency = Consistency.local
     private let node: Node
     private let statistics: LoopStatistics
@@ -202,10 +202,11 @@ public final class RemoteSession {
         return true
     }
 
-    /// Call when the client may have lost rights. It could otherwise keep them for as long as it reads no reply.
+    /// Call when the client may have lost permissions. Its batch could otherwise keep them for as long as the client
+    /// reads no reply.
     public func revoke(_ id: UInt64) { clients[id]?.batch?.isRevoked = true }
 
-    /// This node closes the connection, as for a deleted user.
+    /// Call when this node closes the client's connection, for example because its user was deleted.
     public func expel(_ id: UInt64, now: Int64) {
         revoke(id)
         guard let client = clients[id], case .inRound(let destination) = client.stage else { return }

@@ -9,11 +9,11 @@ public enum ReplyMerge: Equatable {
     case values(order: [Int])
     case sum, allSucceed, anySucceeds, concatenation, anyKey
     /// DBSIZE. The home of the first partition wraps its count in an array to say that it has left the strong keys out.
-    /// One of release 0.11 adds their last summaries instead.
+    /// A home that runs release 0.11 instead adds the counts from the keyspaces' last summaries.
     case keyCount(strong: Int)
     /// The pages of a SCAN, in order.
     case scan
-    /// The integer of WAIT, or each integer of WAITAOF.
+    /// The minimum over the replies: of the integer of WAIT, or of each integer of WAITAOF.
     case lowest
     /// One element for each reply, which may be an error.
     case array
@@ -159,7 +159,8 @@ public enum ReplyMerge: Equatable {
             for page in pages { output.append(page.keys) }
         case .lowest:
             let isPair = replies[0].raw.first == UInt8(ascii: "*")
-            // The count that stands for a lost node is a single integer; that node has nothing on its disk.
+            // A single integer among the pairs of WAITAOF stands for a lost node, which counts as having nothing on its
+            // disk.
             if isPair, replies.contains(where: { $0.raw.first == UInt8(ascii: ":") }) {
                 output.append("*2\r\n:0\r\n:0\r\n" as StaticString)
                 return true

@@ -91,11 +91,12 @@ extension BodyReader {
         case runGuarded
     }
 
-    /// Applies the rules of WATCH and MULTI to an item, at a home and at a keyspace's voter alike. For a transaction, the
-    /// command of `perform` is EXEC, and the session has the queue. An item that has lost its watch is answered here.
+    /// Applies the rules of WATCH and MULTI to an item, at a home and at a keyspace's voter alike. For a transaction,
+    /// the command of `perform` is EXEC, and the session has the queue. An item that has lost its watch is answered
+    /// here.
     ///
-    /// `holdsWatch`: this receiver has seen every write since the client's first WATCH. The origin has checked what
-    /// `refusal` does, unless it runs another version.
+    /// `holdsWatch`: this receiver has seen every write since the client's first WATCH. `refusal` rejects commands that
+    /// may not run here; the origin has made the same check, unless it runs another version.
     public mutating func read(
         _ item: Item, session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>,
         holdsWatch: Bool, endWatch: () -> Void, refusal: (Command.Reference) -> CommandError?,
@@ -107,7 +108,7 @@ extension BodyReader {
                 guard let command else { return perform(.refuse(.unsupportedElsewhere), nil, arguments) }
                 if let error = refusal(command) { return perform(.refuse(error), command, arguments) }
                 guard command.pointee.reach == .watch else { return perform(.run, command, arguments) }
-                // The origin's UNWATCH does not travel.
+                // UNWATCH is not forwarded, so a client's first WATCH ends any earlier watch here.
                 if !usesWatch { endWatch() }
                 // The client's earlier keys are not watched here, so its EXEC will fail whatever happens to these.
                 if usesWatch, !holdsWatch { return reply.pointee.ok() }

@@ -9,7 +9,7 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-/// A range costs four bytes, and its cells if it differs.
+/// The cells in one range of a large collection. Comparing a range costs four bytes, plus its cells if it differs.
 private let cellsPerRange = 64
 private let cellsOfWholeKeyMax = 256
 
@@ -37,7 +37,8 @@ struct ComparedKeys {
 }
 
 extension AntiEntropy {
-    /// Reachable or not. When in doubt a member counts, which can only prevent a majority.
+    /// The other members that hold the partition, reachable or not. A member whose holding is unknown is included,
+    /// which can only prevent a majority.
     private func otherHolders(of partition: Int) -> [MemberEntry] {
         network.members.present.filter { $0.node != nodeID && network.holdings[$0.replica]?[partition].isHeld != false }
     }
@@ -49,7 +50,7 @@ extension AntiEntropy {
         return 1 + Set(otherHolders(of: partition).map(\.node)).count
     }
 
-    /// A2.DISPUTES TAKE.
+    /// A2.DISPUTES TAKE: decides one dispute, or all if `key` is nil, in favour of the node with this number.
     func takeCopy(of number: UInt8, for key: DatabaseKey?) {
         guard let link = network.downstreams.first(where: { $0.peer?.node == number }) else { return }
         disputes.choose(number, for: key).forEach { comparisons.enqueue($0, link: link.number, isPaced: false) }

@@ -53,8 +53,8 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     /// By link number: when the next round is due, and whether the last is paced. Looked up, never iterated.
     private var rounds: [Int: (dueMilliseconds: Int64, isPaced: Bool)] = [:]
 
-    /// A node can get such a partition in the state of a peer that has skipped the write. It then lacks the write too, and
-    /// has to wait for that peer's repair.
+    /// The partitions that had a quarantined write at startup. A node can get such a partition in the state of a peer
+    /// that has skipped the write. It then lacks the write too, and has to wait for that peer's repair.
     private let quarantined: PartitionSet
     private lazy var repairsDueMilliseconds = network.now.monotonicMilliseconds + 60_000
 
@@ -164,8 +164,9 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// An expiry time that both sides can evaluate. Keys that expired up to the settle cut may have been reclaimed on
-    /// either side, and the requester's clock, which may be minutes behind, does not reflect that.
+    /// Raises the requested expiry cutoff to one that both sides can evaluate. Keys that expired up to the settle cut
+    /// may have been reclaimed on either side, and the requester's clock, which may be minutes behind, does not reflect
+    /// that.
     func comparable(_ asked: Int64) -> Int64 {
         max(asked, settleMilliseconds.nearFutureMinute)
     }
@@ -234,7 +235,8 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         case .round: break
         case .answer(let request, let level): answer(request, level, with: job, link)
         case .compareTotal(let versions, let sum):
-            // A peer that agrees with this node has a vote in its disputes too.
+            // Compare by buckets even if the totals are equal while disputes are open, because a peer that agrees has a
+            // vote too.
             guard job.survey.digest.versions == versions, job.survey.digest.sum == sum,
                 disputes.keys(in: job.partition).isEmpty
             else {

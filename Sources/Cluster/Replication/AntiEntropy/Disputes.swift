@@ -42,7 +42,7 @@ struct Disputes {
 
     private var byPartition = [[Dispute]](repeating: [], count: Slots.partitionCount)
 
-    /// Further keys of a partition wait until these are decided.
+    /// The maximum number of open disputes in a partition. Further keys wait until these are decided.
     private static let perPartitionMax = 256
 
     func keys(in partition: Int) -> [DatabaseKey] { byPartition[partition].map(\.key) }
@@ -84,7 +84,7 @@ struct Disputes {
 
     mutating func close(_ key: DatabaseKey, in partition: Int) { byPartition[partition].removeAll { $0.key == key } }
 
-    /// The node may return with other data.
+    /// Forgets a node's votes, because the node may return with other data.
     mutating func removeVotes(of node: UInt8) {
         for partition in byPartition.indices {
             for index in byPartition[partition].indices {
@@ -107,7 +107,8 @@ struct Disputes {
         return affected
     }
 
-    /// The keys in which this node has to take that node's copy. `holderCount` is nil while no majority may decide.
+    /// The disputed keys for which this node has to take the copy of `node`. `holderCount` is nil while no majority may
+    /// decide.
     func keys(lostTo node: UInt8, in partition: Int, holderCount: Int?) -> [DatabaseKey] {
         byPartition[partition].filter { dispute in
             guard let vote = dispute.votes.first(where: { $0.node == node }) else { return false }

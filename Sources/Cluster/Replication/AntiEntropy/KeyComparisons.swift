@@ -1,4 +1,5 @@
-/// The partitions that are compared bucket by bucket, or wait for that, and the age of each one's last comparison.
+/// The running and queued anti-entropy comparisons with peers, and when each partition was last compared. A comparison
+/// checks the digests of groups of keys (`KeyBuckets`) to find the keys that differ.
 import A2Base
 import A2CRDT
 import A2Keyspace
@@ -10,7 +11,8 @@ struct KeyComparisons {
         let link: Int
         let partition: Int
         let buckets: KeyBuckets
-        /// The partition notes the keys of all later writes.
+        /// The partition's version vector at the start of the comparison. The partition records the keys of all later
+        /// writes.
         let versions: VersionVector
         var deadlineMilliseconds: Int64
         /// The requests whose answers have not been compared. `isAnswered` keeps a peer from causing a second survey.
@@ -37,9 +39,11 @@ struct KeyComparisons {
 
     static let patienceMilliseconds: Int64 = 60_000
     static let bucketsMin = 64
-    /// Seven of eight buckets are then free of writes.
+    /// The number of buckets for each key written during a comparison, so that about seven of eight buckets are free of
+    /// writes.
     private static let bucketsPerWrittenKey = 8
-    /// Several, because each spends most of its time waiting for the network.
+    /// The limit on concurrent comparisons. Several run at once, because each spends most of its time waiting for the
+    /// network.
     private static let runningMax = 8
 
     mutating func enqueue(_ partition: Int, link: Int, isPaced: Bool) {
@@ -71,7 +75,7 @@ struct KeyComparisons {
         return nil
     }
 
-    /// Returns the comparison that has asked for a message of states, if there is one.
+    /// Counts a received message of states. Returns the comparison that asked for it; nil if none did.
     mutating func noteStates(of partition: Int, link: Int) -> Running? {
         guard let index = running.firstIndex(where: { $0.link == link && $0.partition == partition }),
             running[index].awaitedStateCount > 0

@@ -23,7 +23,7 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
     private let freshness: FreshnessCheck<Locking>
     private var dueMilliseconds = Int64.max
     private var adoptionMilliseconds = Int64.min
-    /// The skipped writes and the links that there were when the node last began to catch up.
+    /// The skipped writes and the open links at the time when the node last began to catch up.
     private var known: (writes: Set<Culprit>, links: Set<Int>) = ([], [])
 
     private static var turnMilliseconds: Int64 { 2000 }
@@ -60,7 +60,9 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// A node with peers gives up its shares instead. The only member has all tokens, and cannot know how many are left.
+    /// Empties the partition's budgets if a skipped write may have spent their tokens and this node is the only member:
+    /// it has all tokens, and cannot know how many are left. A node with peers gives up its shares instead. Returns
+    /// whether the repair may go on.
     private func writeOffBudgets(in partition: Int, _ now: Moment) -> Bool {
         guard node.quotas.roster.members.count == 1, node.quarantine.hasUnknownSpending(in: partition) else {
             return true
@@ -101,14 +103,16 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
         return "all nodes get this node's values for its keys" + examples
     }
 
-    /// A node that leaves keeps its partitions until it has repaired them.
+    /// Whether the node is fit to make repairs. A draining node is too, because it keeps its partitions until it has
+    /// repaired them.
     private var isInService: Bool {
         guard let obstacle = node.serviceVerdict().obstacle else { return true }
         return obstacle.cause == .other && network.membership.isDraining && network.counters.freshness == .current
             && network.detector.stall == nil
     }
 
-    /// The second half of each turn is left for its frames to arrive.
+    /// Whether it is this node's turn to repair, by the wall clock. The second half of each turn is left for the
+    /// repair's frames to reach the peers.
     private func hasTurn(_ now: Moment) -> Bool {
         let nodes = Set(network.members.present.map(\.node))
         let turnCount = Int64(min(max(nodes.count, 1), Self.turnCountMax))

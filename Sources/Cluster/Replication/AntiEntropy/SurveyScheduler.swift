@@ -69,7 +69,7 @@ struct SurveyScheduler {
         waiting.append((job, versions, now.monotonicMilliseconds + Self.waitMillisecondsMax))
     }
 
-    /// Schedules the jobs whose writes have arrived. Returns those that have waited in vain.
+    /// Schedules the waiting jobs whose writes have arrived. Returns the jobs that have timed out.
     mutating func reviewWaiting(_ now: Moment, versions: (_ partition: Int) -> VersionVector) -> [Job] {
         var overdue: [Job] = []
         for entry in exchange(&waiting, with: []) {
@@ -93,7 +93,8 @@ struct SurveyScheduler {
         creditSteps = min(creditSteps + Int(passed) * Self.pacedStepsPerMillisecond, Self.burstSteps)
     }
 
-    /// A periodic round may take longer than its interval. It is not restarted then, or it would never reach the end.
+    /// Starts a round for a link, unless one is still running. A round may take longer than its interval, and would
+    /// never finish if it were restarted.
     mutating func begin(_ round: Round) {
         if round.isPaced, rounds.contains(where: { $0.link == round.link }) { return }
         rounds.removeAll { $0.link == round.link }
@@ -122,7 +123,8 @@ struct SurveyScheduler {
         return round
     }
 
-    /// Surveys for comparisons count too: a peer's round makes this node do the same work.
+    /// Deducts steps from the credit of paced rounds. Surveys for comparisons count too, because a peer's round makes
+    /// this node do the same work.
     mutating func charge(steps: Int) {
         // Work that the operator requested must not suspend the periodic round for long.
         creditSteps = max(creditSteps - steps, -Self.pauseMillisecondsMax * Self.pacedStepsPerMillisecond)

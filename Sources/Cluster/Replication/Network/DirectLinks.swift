@@ -10,7 +10,7 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-/// From a thread that uses direct links.
+/// A notice to the peer thread from a thread that uses direct links.
 public enum DirectLinkNotice: Equatable, Sendable {
     case wanted(LinkPurpose)
     case closed(link: Int)
@@ -60,7 +60,7 @@ struct DirectLinks {
         let node: UInt8
         let purpose: LinkPurpose
 
-        /// The numbers of other dial targets are not negative.
+        /// This target's number in dial actions. It is negative, to differ from those of ordinary dial targets.
         var number: Int { -(Int(purpose.number) << 8 | Int(node)) }
     }
 
@@ -81,15 +81,17 @@ struct DirectLinks {
     private var dials = [[Dial]](repeating: [], count: 256)
     /// By link.
     private(set) var dialled: [Int: Target] = [:]
-    /// By link, for those that were handed over.
+    /// By link number, the credentials of the links that were handed to another thread.
     var credentials: [Int: LinkCredentials] = [:]
-    /// By link, the other end of those that were handed over, unless they are `ended`.
+    /// By link number, the node and run at the other end of each link that was handed to another thread and is not
+    /// `ended`.
     var ends: [Int: (node: UInt8, run: UInt64?)] = [:]
     /// The links that were handed over and have to close.
     private(set) var ended: Set<Int> = []
     private var announced: (tableVersion: UInt64, node: UInt8, isStaying: Bool)?
 
-    /// For each node. All loops of all members dial a restarted node, which limits its unauthenticated connections.
+    /// The limit on links that are being opened to one node at a time. All loops of all members dial a restarted node,
+    /// and that node limits its unauthenticated connections.
     private static let openingMax = 4
 
     static func target(numbered number: Int) -> Target? {
@@ -110,7 +112,8 @@ struct DirectLinks {
 
     mutating func noteDialled(_ target: Target, link: Int) { dialled[link] = target }
 
-    /// The node's other links stop waiting too, so that the loops agree on its reachability.
+    /// Marks the link as open. The other links to that node end their backoff, so that all loops agree on its
+    /// reachability.
     mutating func noteOpened(_ target: Target) {
         let node = Int(target.node)
         for (index, dial) in dials[node].enumerated() {
@@ -155,7 +158,8 @@ struct DirectLinks {
 
     mutating func notePolicyChange() { announced = nil }
 
-    /// A former process of the node may only be paused, and must not go on voting when it wakes.
+    /// Ends the links with the node's other runs. A former process may only be paused, and must not go on voting when
+    /// it wakes.
     mutating func endLinks(with node: UInt8, except run: UInt64) { endLinks { $0 == node && $1 != run } }
 
     mutating func endAllLinks() { endLinks { _, _ in true } }

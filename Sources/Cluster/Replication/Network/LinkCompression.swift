@@ -20,7 +20,8 @@ final class LinkCompression {
 
     private static let messageBytesMin = 384
     private static let ratioMax = 32
-    /// About a tenth of a core. More is compressed only for a congested link, so that compression never limits a fast one.
+    /// The compression budget, about a tenth of a core. It is exceeded only for a congested link, so that compression
+    /// never limits a fast one.
     private static let bytesPerMillisecond = 16 << 10
     private static let creditBytesMax = 1 << 20
     private static let recentBytesMax = 2 << 20
@@ -39,7 +40,7 @@ final class LinkCompression {
         places.removeAll(keepingCapacity: true)
     }
 
-    /// Replaces the whole messages after `mark`.
+    /// Replaces the complete messages after `mark` by their compressed forms, where that is worthwhile.
     func compress(_ output: inout ByteBuffer, from mark: Int, isCongested: Bool) {
         var offset = mark
         while let count = LinkMessage.byteCount(output.view.dropFirst(offset)) {
@@ -61,7 +62,8 @@ final class LinkCompression {
 
     private func view(_ range: Range<Int>) -> ByteView { recent.view.slice(range.lowerBound, range.count) }
 
-    /// The place of the compressed message in `recent`, which is empty if it would be no smaller.
+    /// The range of the compressed message in `recent`. The range is empty if compression saves nothing. The result is
+    /// nil if the budget for compression is spent and the link is not congested.
     private func compressed(_ message: ByteView, isCongested: Bool) -> Range<Int>? {
         if let known = places.first(where: { view($0.original) == message }) { return known.sent }
         guard creditBytes > 0 || isCongested else { return nil }

@@ -106,7 +106,7 @@ public struct MessageReceiver: ~Copyable {
 }
 
 extension DirectMessage {
-    /// In one envelope.
+    /// Encodes the whole message in one envelope, without dividing it into pieces.
     public func encode(into out: inout ByteBuffer) {
         let start = out.beginMessage(.direct)
         appendBody(to: &out)

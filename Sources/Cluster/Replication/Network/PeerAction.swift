@@ -6,8 +6,8 @@ import A2PeerWire
 public enum PeerAction: Sendable {
     /// The host answers with `dialled` or `dialFailed` for that target.
     case dial(target: Int, address: PeerAddress)
-    /// The network has forgotten this link, whose connection now leads on to another member. The host starts afresh on
-    /// it, and answers with `dialled` for the same link, or with `closed`.
+    /// The network has forgotten this link, whose connection is now a tunnel to another member. The host treats it as a
+    /// new connection, and answers with `dialled` for the same link, or with `closed`.
     case enterTunnel(link: Int, target: Int)
     /// The network has forgotten this link. The host sends `unsent`, and connects it with the other end.
     case serveTunnel(link: Int, unsent: [UInt8], to: TunnelEnd, between: [UInt8])
@@ -32,13 +32,14 @@ public enum PeerAction: Sendable {
     case keepRuns(KeptRuns)
     /// Persist these with the next write.
     case noteRuns(KeptRuns)
-    /// The directory no longer counts as a copy: every write under its replica ids is in it, or known to be lost.
+    /// Persist that the directory no longer counts as a copy: every write under its replica ids is in it, or known to
+    /// be lost.
     case keepHome
     /// Sync the log because frames are waiting for it, under any fsync policy.
     case syncLog
     /// While true, set `LogBuffer.syncsBeforeSending`, so that a crash costs the node neither its replica id nor its votes.
     case noteMemberAway(Bool)
-    /// The log will have all quota meters if it is closed cleanly.
+    /// Note that all quota meters have been booked, so the log has them if it is closed cleanly.
     case noteMetersBooked
     /// For the thread that uses the direct links.
     case direct(DirectLinkAction)
@@ -51,7 +52,7 @@ public enum TunnelEnd: Sendable {
     case address(PeerAddress)
     /// The host copies bytes between the connection and this link, which the network has forgotten.
     case link(Int)
-    /// The host starts afresh on the connection, as if it had accepted it.
+    /// The tunnel ends here: the host treats the connection as one that it has just accepted.
     case thisNode
 }
 

@@ -109,7 +109,8 @@ extension PeerLink {
 }
 
 extension MessageKind {
-    /// The message does not depend on earlier ones, or is sent only when nothing waits.
+    /// Whether the message may overtake those queued in the channels: it does not depend on earlier messages, or is
+    /// sent only when none is queued.
     fileprivate var passesChannels: Bool {
         switch self {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: true

@@ -19,7 +19,7 @@ final class PeerLink {
     let sealed: SealedConnection?
     /// The client address that the peer has advertised.
     var entrance: Entrance?
-    /// The last report in each direction.
+    /// The last fitness report that was sent on this link, and the last that was received.
     var fitness: (sent: FitnessReport?, received: FitnessReport?)
     var loss = PacketLoss()
     var incomingState: IncomingState?
@@ -35,11 +35,13 @@ final class PeerLink {
     var handshake: Handshake
     /// Set when the handshake has succeeded.
     var peer: PeerIdentity? { didSet { peerReplica = peer?.replica } }
-    /// Every frame is checked against it, and reading `peer` copies the whole identity.
+    /// The replica of `peer`, cached because every frame is checked against it and reading `peer` copies the whole
+    /// identity.
     private(set) var peerReplica: Replica?
-    /// The peer's latest statement. Nil if it runs release 0.11.
+    /// The peer's latest statement of its runs. Nil if the peer runs release 0.11.
     var runs: RunStatement?
-    /// By the id of a later run on the peer's directory: whether the peer has answered a probe since that appeared.
+    /// By the id of another run that has appeared on the peer's directory: whether the peer has answered a probe since
+    /// then.
     var probedRuns: [UInt64: Bool] = [:]
     /// On a link that this node has dialled itself, the IP address and port at which the other end has answered.
     var socketAddress: PeerAddress?
@@ -63,12 +65,13 @@ final class PeerLink {
     var isIntroduced = false
     /// The monotonic time of the other end's last sign of life: sending data or draining blocked output.
     var heardMilliseconds: Int64
-    /// Since then, this node has stopped reading the link to let its own log catch up.
+    /// This node has stopped reading the link since `heardMilliseconds`, to let its own log catch up.
     var wasPausedForLog = false
     /// The decompressed size of the messages in the last delivery.
     var expandedBytes = 0
-    /// The host checks only between deliveries whether the log is behind. One read can expand to more than the backlog
-    /// holds, and the peer thread would then wait for a full disk with a partition locked.
+    /// Whether the current delivery has decompressed enough and must stop. The host checks only between deliveries
+    /// whether the log is behind. One read can expand to more than the backlog holds, and the peer thread would then
+    /// wait for a full disk with a partition locked.
     var hasExpandedEnough: Bool { expandedBytes >= workLimit(1 << 20, small: 16 << 10) }
     /// The version of the member table last sent to the peer.
     private var tableTold: UInt64 = 0
@@ -76,7 +79,7 @@ final class PeerLink {
     var arrivingMembers: [MemberEntry] = []
     /// The connection did not take all of the output when it was last tried.
     var waitsForRoom = false
-    /// When that was last so.
+    /// When the connection last failed to take all of the output.
     var congestedMilliseconds = Int64.min
     /// A member has notified the peer of its removal.
     var isShutOut = false

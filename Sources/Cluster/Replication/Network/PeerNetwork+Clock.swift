@@ -26,7 +26,8 @@ extension PeerNetwork {
         switch message {
         case .heartbeat(let heartbeat): return .heartbeat(heartbeat.sign)
         case .versions(let report):
-            // Missing writes are requested once their time has come.
+            // Drop the report's fences but keep its version vectors: the missing writes are requested once the local
+            // clock nears their stamps.
             var believed = VersionsReport(applied: [], partitions: report.partitions)
             believed.holdingNumber = report.holdingNumber
             return .versions(believed)
@@ -54,8 +55,9 @@ extension PeerNetwork {
 
 /// How long the heartbeats of one link have waited behind its data.
 ///
-/// A node that is a minute behind its peers would otherwise take their old heartbeats for their clocks, and reject writes
-/// because its own seems ahead. A queue keeps the times in order, whereas a clock that is set back does not.
+/// A node that is a minute behind its peers would otherwise read the times in their old heartbeats as their current
+/// clocks, and reject writes because its own seems ahead. A queue keeps the times in order, whereas a clock that is set
+/// back does not.
 struct HeartbeatDelay {
     private var last: (sentUnixMilliseconds: Int64, heardMilliseconds: Int64)?
     private(set) var delayMilliseconds: Int64 = 0

@@ -18,7 +18,7 @@ extension PeerNetwork {
         // A2.LEAVE has handed over all writes, so the node may drop its data. The last member has no peer to rejoin.
         if own?.status == .left, own?.shares.isOff == true, !members.present.isEmpty { phase = .departed(id) }
         formation = ClusterFormation(phase, settings, ticket: formation.ticket)
-        // A damaged log may lack writes below the floors.
+        // Discard the stored floors if the log was damaged, because it may lack writes below them.
         guard recovered.meters != .lostWithLog else { return keepCluster() }
         holdings.durableFloors = recovered.cluster.floors
         holdings.ofAbsentMembers = recovered.cluster.absentHoldings
@@ -161,7 +161,8 @@ extension PeerNetwork {
         noteRival(of: other, theirs, text)
     }
 
-    /// A member that restarted empty without --peer has founded a second cluster. Writes to it would be lost.
+    /// Rejects writes if this node is alone in its cluster and another cluster lists it as a member. That happens when
+    /// a member restarts empty without --peer and founds a second cluster, whose writes would be lost.
     private func noteRival(of cluster: ClusterID, _ theirs: Introduction, _ text: String) {
         guard theirs.phase == .member, formation.isMember else { return }
         let isAlone = members.present.allSatisfy { $0.node == nodeID }

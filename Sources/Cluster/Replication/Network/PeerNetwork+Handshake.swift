@@ -31,8 +31,8 @@ extension PeerNetwork {
 
     var spokenProtocols: ClosedRange<UInt8> { format.level.peerProtocol...settings.readableLevel.peerProtocol }
 
-    /// A stranger sees nonces, and could predict the seeded generator from them. That generator only keeps the nonces
-    /// apart in the simulations that have no entropy.
+    /// A random nonce from the system's entropy, because a stranger who sees nonces could predict the seeded generator
+    /// from them. That generator is mixed in only to keep the nonces distinct in simulations without entropy.
     func newNonce() -> UInt128 {
         let entropy = node.process.secretBytes(16).reduce(UInt128(0)) { $0 << 8 | UInt128($1) }
         return entropy ^ (UInt128(random.next()) << 64 | UInt128(random.next()))
@@ -137,7 +137,8 @@ extension PeerNetwork {
         return facts
     }
 
-    /// Only for members without a link, since no other can be replaced.
+    /// By node id, the number of partitions that only that member holds. Lists only members without a link, since no
+    /// other member can be replaced.
     private var soleCopyCounts: [UInt8: Int] {
         let view = node.cluster.holdings.view
         var counts: [UInt8: Int] = [:]
@@ -227,7 +228,7 @@ extension PeerNetwork {
             return
         }
         if refusal.code == .probingOtherRun {
-            // This is part of a restart after a loss of power, so it is not logged.
+            // This refusal is a normal part of a restart after a power failure, so it is not logged.
             guard let target = link.target else { return }
             targets[target].nextDialMilliseconds = now.monotonicMilliseconds + settings.timing.dialMillisecondsMin
             guard isTheirs, isProved else { return }

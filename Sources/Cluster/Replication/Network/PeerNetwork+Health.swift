@@ -48,8 +48,9 @@ extension PeerNetwork {
         closeFormerReplicas(now)
     }
 
-    /// A frame from beyond the clock lease waits for its renewal. This thread could then no longer report the disk, or
-    /// hear whether its peers do better, so the frames stay in their sockets.
+    /// Whether merging the link's frames could block on a slow disk, because a frame beyond the clock lease waits for
+    /// the lease's renewal. This thread could then neither report the disk nor hear whether its peers do better, so the
+    /// frames stay in their sockets.
     public func wouldWaitForDisk(link number: Int) -> Bool {
         guard detector.isDiskLate, let link = link(number), link.isEstablished, !link.isUpstream else { return false }
         return node.backlog.log?.awaitsLease(atMilliseconds: now.unixMilliseconds + 300) == true
@@ -60,7 +61,8 @@ extension PeerNetwork {
         link(number).map { $0.isEstablished && !$0.isUpstream } ?? false
     }
 
-    /// A link that waits for a full disk stays open for as long as the peer answers on the other one.
+    /// Whether a silent link stays open: one that is not read because the disk is full does so while the peer answers
+    /// on the other link.
     private func keepsUnread(_ link: PeerLink) -> Bool {
         link.wasPausedForLog && !link.isUpstream && node.diskGate != nil
             && link.peerReplica.flatMap(peer)?.upstream != nil
@@ -93,7 +95,8 @@ extension PeerNetwork {
         }
     }
 
-    /// Unlike a heartbeat, this does not wait for earlier writes or for the disk.
+    /// Sends this node's own health to its peers. Unlike a heartbeat, this does not wait for earlier writes or for the
+    /// disk.
     func announce(own health: PeerHealth) {
         let report = PeerReport(replica, incarnation: detector.incarnation, health: health, heardMilliseconds: nil)
         for link in links where link.isEstablished { link.send(.probeReply(sequence: 0, report: report)) }
@@ -101,7 +104,8 @@ extension PeerNetwork {
 
     private func noteCondition(of peer: Replica, from former: PeerCondition, to condition: PeerCondition, now: Moment) {
         let name = members.current(peer)?.label ?? "node \(peer)"
-        // Silence does not prove that a node has stopped, and an operator who reads "dead" expels it.
+        // Log a dead peer as "unreachable": silence does not prove that it has stopped, and an operator who reads
+        // "dead" expels it.
         func phrase(_ state: PeerCondition) -> String { state == .dead ? "unreachable" : state.name }
         var text = "\(name) is \(phrase(condition)) (was \(phrase(former)))"
         let isExpected = condition == .alive || condition == .stopped
@@ -119,8 +123,9 @@ extension PeerNetwork {
         if condition == .dead { notify(.peerDied) }
     }
 
-    /// The member that admits a node's new replica id marks the previous one as left. A member that learns of the
-    /// previous one only later does so here, because no other member will, and joiners wait for its acknowledgement.
+    /// Marks a dead replica as left if its node now runs under another replica id. Normally the member that admits the
+    /// new id does so. A member that learns of the previous id only later must do it here, because no other member
+    /// will, and joiners wait for that id's acknowledgement.
     private func closeFormerReplicas(_ now: Moment) {
         let present = members.present
         guard present.contains(where: { detector.condition(of: $0.replica) == .dead }) else { return }
@@ -167,7 +172,7 @@ extension PeerNetwork {
         guard let peer = link.peer else { return }
         link.isShutOut = heartbeat.isShutOut
         noteFence(tick: heartbeat.fenceTick, link)
-        // A longer round trip is due to a queue, which may be in either direction.
+        // Cap the round trip: a longer one is due to a queue, which may be in either direction.
         let trip = min(detector.roundTrip(with: peer.replica)?.milliseconds ?? 0, 2000)
         let delay = link.receiving.heartbeatDelay.note(unixMilliseconds: heartbeat.unixMilliseconds, now)
         clockGuard?.heard(
@@ -192,7 +197,8 @@ struct HealthWatch {
     private var nextStallReportMilliseconds: Int64 = 0
     private var deaths: [(replica: Replica, monotonicMilliseconds: Int64)] = []
 
-    /// True ten times a second, and after each change of the members, because one that is not watched counts as failed.
+    /// Whether the failure detector runs now: ten times a second, and after each change of the members, because a
+    /// member that is not watched yet counts as failed.
     mutating func startRound(_ now: Moment, membersVersion: UInt64) -> Bool {
         let isOutdated = exchange(&watchedVersion, with: membersVersion) != membersVersion
         guard isOutdated || now.monotonicMilliseconds >= nextMilliseconds else { return false }
@@ -200,7 +206,8 @@ struct HealthWatch {
         return true
     }
 
-    /// Short signs of life are sent between the rare heartbeats of a large cluster, and on links that are not read.
+    /// Whether to send a short liveness message. These are sent between the rare heartbeats of a large cluster, and on
+    /// links that are not being read.
     mutating func isSignDue(_ settings: ReplicationSettings, _ now: Moment) -> Bool {
         guard now.monotonicMilliseconds >= nextSignMilliseconds else { return false }
         nextSignMilliseconds = now.monotonicMilliseconds + settings.timing.heartbeatIdleMilliseconds

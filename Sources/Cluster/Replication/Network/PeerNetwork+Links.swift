@@ -323,7 +323,7 @@ extension PeerNetwork {
                     if let stream = downstream(from: origin) { takeWaitingMessages(stream, now) }
                 } else if link.relayInbox.isBlocked {
                     link.relayInbox.waiting.append(bytes.view.slice(0, byteCount))
-                    // The next link resumes the stream.
+                    // Close the link if too much is waiting. The next link resumes the stream.
                     if link.relayInbox.waiting.count > 2 * RelayInbox.bytesMax { close(link) }
                 } else {
                     unwrap(message, latest: latest, link, now)

@@ -24,7 +24,8 @@ extension PeerNetwork {
         statePlacement()
     }
 
-    /// Call at startup, before the node states its options. Its stored row is the only record of an A2.LEAVE.
+    /// Continues an A2.LEAVE of an earlier run. Call at startup, before the node writes its placement options to its
+    /// row of the member table, because that row is the only record of the A2.LEAVE.
     func resumeDraining() {
         guard members.present.contains(where: { isOurs($0) && $0.placement.isLeaving }) else { return }
         membership.drain()
@@ -50,7 +51,8 @@ extension PeerNetwork {
 
     /// Whether leaving would cost no copy that a plan asks for. The last node of a region takes its copies with it.
     var isDrained: Bool {
-        // A2.LEAVE checks this too, but another client may have begun the switch since.
+        // Do not leave during the switch of a conversion or migration. A2.LEAVE checks this too, but another client may
+        // have begun one since.
         if node.runsSwitch { return false }
         let held = holdings.own.held.subtracting(PartitionSet(Placement.sharedPartition))
         let others = members.present.filter { $0.node != nodeID }
@@ -59,7 +61,8 @@ extension PeerNetwork {
             && others.reduce(held) { $0.subtracting(holdings[$1.replica]?.confirmed ?? PartitionSet()) }.isEmpty
     }
 
-    /// Also overrules a statement of an earlier run that only the peers remember.
+    /// Writes this node's placement options to its row of the member table, overriding any from an earlier run that
+    /// only the peers remember. Returns whether the row has changed.
     @discardableResult
     private func statePlacement() -> Bool { members.state(statedPlacement, of: replica, incarnation: incarnation) }
 
@@ -98,7 +101,7 @@ extension PeerNetwork {
         notify(.membersChanged)
     }
 
-    /// `before`: a version of the member table.
+    /// Handles the members that have departed since version `before` of the member table.
     func noteDepartures(since before: UInt64, _ now: Moment) {
         let departed = members.departed(since: before).map(\.replica).filter { $0 != replica }
         notify(.membersDeparted(Set(departed).sorted().filter { noteDeparture($0, now) }))
@@ -117,7 +120,7 @@ extension PeerNetwork {
         return true
     }
 
-    /// The node spends no tokens any more, so the members need not wait for `quota-isolation`.
+    /// Records that a node spends no quota tokens any more, so the members need not wait for `quota-isolation`.
     func noteOff(_ number: UInt8) {
         members.raiseShares(where: { $0.node == number }) { $0.isOff = true }
     }

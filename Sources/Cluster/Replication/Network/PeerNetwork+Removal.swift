@@ -61,7 +61,8 @@ extension PeerNetwork {
         if isHeard { endDoubt() } else { doubt(removalNotices[0]) }
     }
 
-    /// Nodes that were expelled together would vouch for each other forever, so an excluded node does not count.
+    /// Whether the other replica may still count this node as a member. One that is excluded itself does not, or nodes
+    /// that were expelled together would vouch for each other forever.
     private func mayCountOnUs(_ other: Replica) -> Bool {
         if members.current(other)?.node == nodeID || membership.hasNotice(of: other) { return false }
         return !links.contains { $0.isEstablished && $0.peer?.replica == other && $0.isShutOut }
@@ -112,7 +113,7 @@ extension PeerNetwork {
         notify(.writesBarred)
     }
 
-    /// Makes the node a candidate for membership again. Another reason must keep the gate closed.
+    /// Makes the node a candidate for membership again. The recovery gate must be closed, so that writes stay rejected.
     func resetMembership() {
         assert(node[gate: .recovery] != nil, "a node without a cluster accepts no writes")
         membership = MembershipState()

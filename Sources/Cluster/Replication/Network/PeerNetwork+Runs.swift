@@ -50,7 +50,7 @@ extension PeerNetwork {
         link.send(.runs(RunStatement(runs.standing, runs: runs.kept.runs, records: records)))
     }
 
-    /// The standing may have changed since the handshake's statement.
+    /// Sends this node's runs again, because its standing may have changed since the handshake.
     func restateRuns(on link: PeerLink) {
         if link.runs != nil { link.send(.runs(RunStatement(runs.standing, runs: runs.kept.runs))) }
     }
@@ -111,15 +111,17 @@ extension PeerNetwork {
         }
         guard let theirs = link.runs, let id = theirs.id else { return nil }
         if let refusal = probeOtherRun(besides: id, of: peer) { return refusal }
-        // The peer finds the same in this node's statement, and returns with another standing.
+        // The peer's directory was rolled back. The peer sees that in this node's statement too, and dials again with
+        // another standing.
         if theirs.standing != .copy, runs.record(of: peer)?.divergenceTick(from: theirs.runs) != nil {
             return Refusal(.busy, "the data directory of \(peer.label) is older than what it has sent before")
         }
         return checkThirdParties(theirs, of: peer)
     }
 
-    /// An open link proves nothing, because a machine that loses power closes none. The probe carries the new run's
-    /// id, so an answer shows that both were alive at once. Without one, the links end by a reset or by their silence.
+    /// Checks whether another run on the peer's directory is still alive. An open link proves nothing, because a
+    /// machine that loses power closes none. The probe carries the new run's id, so an answer shows that both runs were
+    /// alive at once. Without an answer, the old links end by a reset or by their silence.
     private func probeOtherRun(besides id: UInt64, of peer: PeerIdentity) -> Refusal? {
         let others = links.filter { link in
             link.isEstablished && link.runs != nil && link.runs?.id != id
@@ -146,7 +148,8 @@ extension PeerNetwork {
             .probingOtherRun, "\(identity.label) checks whether the former process of node \(peer.node) has ended")
     }
 
-    /// A state transfer would take the writes that only one side has of a forked node for deleted.
+    /// Refuses a peer that has another history of some third node. A state transfer would treat the writes of that node
+    /// that only one side has as deleted.
     private func checkThirdParties(_ theirs: RunStatement, of peer: PeerIdentity) -> Refusal? {
         for record in runs.kept.records where theirs.records.contains(where: record.contradicts) {
             guard let forked = members.present.first(where: { record.isOf($0.incarnation) }) else { continue }
@@ -212,7 +215,8 @@ extension PeerNetwork {
         notify(.rolledBack)
     }
 
-    /// A restart must wait for all members too. From here on, the node's own writes may have come back from its peers.
+    /// Persists that the directory is a copy, so that a restart also waits for all members. It records the latest own
+    /// write now, because later the node's own writes may have come back from its peers.
     func markAsCopy() {
         guard runs.kept.copy?.latestWriteTick == nil else { return }
         var copy = runs.kept.copy ?? KeptRuns.Copy(hasAllVotes: false)
@@ -250,7 +254,8 @@ extension PeerNetwork {
         notify(.statusChanged)
     }
 
-    /// The node is about to accept writes. A copy has collected those of all other runs, and so continues them.
+    /// Call when the node is about to accept writes. A copied directory has by now collected the writes of all other
+    /// runs, and so continues their history.
     func beginServing() {
         guard !runs.standing.isExcluded else { return }
         if runs.kept.copy.take() != nil, var run = runs.kept.runs.last {

@@ -28,7 +28,8 @@ public final class PeerNetwork {
     /// By the raw value of a message's kind.
     private var owners = [RegisteredProtocol?](repeating: nil, count: 256)
     private var streamProtocols: [RegisteredProtocol] = []
-    /// Since the last full turn, the driver has brought something other than messages of the stream, which are counted.
+    /// Since the last full turn, the driver has delivered input other than messages of the frame stream, which are
+    /// counted separately.
     var hasNews = true
     var streamMessageCount: UInt64 = 0
     var pace = SendPace()

@@ -8,12 +8,14 @@ import A2PeerWire
 protocol PeerProtocol: AnyObject {
     var network: PeerNetwork { get }
     var kinds: [MessageKind] { get }
-    /// Whether its messages are ordered with the frames. Only then does it get to `send`, and the events of each batch.
+    /// Whether the protocol's messages are ordered with the frames. Only then is its `send` called, and does it get the
+    /// events of each batch.
     var followsStream: Bool { get }
 
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment)
     func handle(_ event: PeerEvent, _ now: Moment)
-    /// Called while the node is joining a cluster or is a member, in each turn but those of `TurnSchedule.isStreamTurn`.
+    /// Called while the node is joining a cluster or is a member, in every turn except those that only run the frame
+    /// stream (`TurnSchedule.isStreamTurn`).
     func tick(_ now: Moment)
     /// The monotonic time at which the next turn is due at the latest.
     func nextTickMilliseconds(_ now: Moment) -> Int64
@@ -52,7 +54,7 @@ enum PeerEvent {
     /// A known replica has returned as a new incarnation, without the data of the former.
     case peerReplaced(PeerIdentity)
     case peerDied
-    /// This process has not run for so long that its clients may have gone elsewhere.
+    /// This process was paused for long enough that its clients may have moved to other nodes.
     case wasPaused
     /// A peer has suspected this node of being down.
     case wasSuspected
@@ -76,7 +78,7 @@ enum PeerEvent {
     case writesBarred
     /// A member is linked to another process with this node's id, or is no longer.
     case duplicateDetected, duplicateGone
-    /// The directory has turned out to be an earlier state of itself, before the node has accepted a write.
+    /// The data directory has turned out to be rolled back, and the node has not accepted a write yet.
     case rolledBack
 
     // Replication raises these, for protocols whose messages are ordered with the writes.

@@ -12,7 +12,7 @@ struct RelayedFrames {
     let position: UInt64
     let frames: [UInt8]
 
-    /// A part is never sent in pieces, so it can pass the messages that wait for it.
+    /// The size limit of a part. A part is never sent in pieces, so it can overtake the messages that wait for it.
     private static let partBytesMax = 96 << 10
 
     var partCount: Int { (frames.count + Self.partBytesMax - 1) / Self.partBytesMax }
@@ -40,7 +40,7 @@ struct RelayOutbox {
     var relay = 0
     private(set) var unacknowledged = Fifo<(firstNumber: UInt64, message: RelayedFrames)>()
     private(set) var byteCount = 0
-    /// When the downstream last had all parts, or got further.
+    /// When the downstream last acknowledged a part, or had none outstanding.
     private(set) var progressMilliseconds: Int64 = 0
     /// A relay has failed, so none is used until then.
     var directUntilMilliseconds = Int64.min
@@ -88,7 +88,7 @@ final class RelayInbox {
 
     func end(before number: UInt64) { endNumber = number }
 
-    /// The origin sends a dropped part again, in order.
+    /// Stores a relayed part. An early part is dropped if the buffer is full; the origin then sends it again, in order.
     func insert(_ frames: ByteView, number: UInt64, position: UInt64) {
         guard number >= nextNumber, early[number] == nil, number == nextNumber || earlyBytes < Self.bytesMax else {
             return
@@ -112,7 +112,7 @@ extension PeerLink {
         guard relayOutbox.isRunOpen else { return }
         relayOutbox.isRunOpen = false
         output.pointee.append(.relay(.end(number: relayOutbox.nextNumber)))
-        // The unused number stops the downstream, if the next run overtakes this mark.
+        // Skip a number, so that the downstream stops at the gap if the next run overtakes this mark.
         relayOutbox.nextNumber += 1
     }
 }

@@ -12,7 +12,7 @@ import A2Membership
 struct SendPace {
     /// The links may send the backlog up to here.
     private(set) var end: UInt64 = 0
-    /// The same for links to other regions.
+    /// The links to other regions may send the backlog up to here.
     private(set) var remoteEnd: UInt64 = 0
     private var remoteDueMilliseconds: Int64 = 0
     private var creditMicroseconds = creditMicrosecondsMax
@@ -21,7 +21,8 @@ struct SendPace {
     private var awaitedPosition: UInt64 = 0
     private var awaitedUntilMilliseconds = Int64.min
     private var hurriedUntilMilliseconds = Int64.min
-    /// The most that the current batch can cost, until it turns out to have a frame of this node.
+    /// The most credit that the current batch can cost. It is charged only if the batch has a frame of this node; nil
+    /// once charged.
     private var unpaidMicrosecondsMax: Int64?
     /// A delay that is small beside the round trip to the nearest peer.
     private var hiddenMicroseconds: Int64 = 0
@@ -32,7 +33,8 @@ struct SendPace {
     private static let batchMicroseconds: Int64 = 5000
     private static let hiddenMicrosecondsMax: Int64 = 15_000
     private static let hurriedBatchMicroseconds: Int64 = 250
-    /// Less than the time between two full batches, so that these are not delayed again.
+    /// How long frames collect before they leave the region. Less than the time between two full batches, so that those
+    /// are not delayed again.
     private static let remoteMilliseconds: Int64 = 4
     private static let burstBatches = 8
     private static let creditMicrosecondsMax = 2 * batchMicroseconds
@@ -102,7 +104,8 @@ struct SendPace {
         end = tellableEnd
     }
 
-    /// The first message of a batch stands for all of it. A piece of a large frame has the count 0.
+    /// Charges the credit for the current batch, by the frame count of its first message. A piece of a large frame has
+    /// the count 0.
     mutating func noteFramesSent(count: Int) {
         guard let limit = unpaidMicrosecondsMax.take() else { return }
         let frames = Int64(min(max(count, 1), 16))

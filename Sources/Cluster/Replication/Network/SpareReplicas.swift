@@ -84,10 +84,10 @@ final class SpareReplicas: PeerProtocol {
         return id
     }
 
-    /// For a copied directory, whose original may have used them.
+    /// Gives up all spares. Call for a copied directory, because its original may have used them.
     func discardAll() { spares = [] }
 
-    /// Call when a node without a directory stops.
+    /// Gives this node's spares to a peer. Call when a node without a directory stops.
     func handBack() {
         guard !spares.isEmpty, let link = network.upstreams.first(where: { _ in true }) else { return }
         link.send(.spares(.gift(exchange(&spares, with: []))))
@@ -180,7 +180,7 @@ final class SpareReplicas: PeerProtocol {
         guard case .spares(let message) = message, let peer = link.peer else { return network.reject(message, link) }
         switch message {
         case .question(let number, let theirs):
-            // A gift on its way would be in no answer.
+            // Do not answer while a gift of ids is on its way here, because those ids would be in no member's answer.
             if case .awaitingGift = step { return }
             spares.removeAll(where: Set(theirs).subtracting(section).contains)
             link.sendChanges(network.members)

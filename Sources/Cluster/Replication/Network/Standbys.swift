@@ -23,7 +23,8 @@ struct Standbys {
 
     /// Added to a node id, it gives the dial target of a standby.
     static let targetOffset = 1 << 21
-    /// For each peer. Like any connection without a handshake, a standby is closed after a few seconds.
+    /// The number of standbys kept open to each peer. Like any connection without a handshake, a standby is closed
+    /// after a few seconds.
     static let openCountMax = 2
 
     static func node(ofTarget target: Int) -> UInt8? { UInt8(exactly: target - targetOffset) }
@@ -51,7 +52,8 @@ extension PeerNetwork {
         }
     }
 
-    /// A link that is merely slow is kept, because its replacement would have to start the stream over.
+    /// Whether the peer has no link to this node, or has one only through a standby. A link that is merely slow needs
+    /// none, because its replacement would have to start the stream over.
     private func needsStandbys(_ peer: PeerIdentity) -> Bool {
         downstream(from: peer.replica).map { $0.helper == nodeID } ?? true
     }

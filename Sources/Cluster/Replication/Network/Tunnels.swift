@@ -22,7 +22,7 @@ struct Tunnels {
     struct Outage {
         /// By node id, until when that member's report of hearing it counts.
         var witnesses: [UInt8: Int64] = [:]
-        /// Nil without a witness.
+        /// When the next tunnel is attempted. Nil while no other member reports hearing this one.
         var dueMilliseconds: Int64?
         var attemptCount = 0
     }
@@ -106,7 +106,8 @@ extension PeerNetwork {
         actions.append(.dial(target: request.target, address: address))
     }
 
-    /// Another attempt for the same target may be under way, so this leaves `dialling` and `agreed` alone.
+    /// Gives up an attempt to open a tunnel. It leaves `dialling` and `agreed` alone, because another attempt for the
+    /// same target may be under way.
     func abandon(_ request: Tunnels.Request, _ now: Moment) {
         if let source = request.source.flatMap({ link($0.link) }) { close(source) }
         if let direct = DirectLinks.target(numbered: request.target) { directLinks.retry(direct, &random, now) }

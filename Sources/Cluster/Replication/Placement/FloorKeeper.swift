@@ -18,7 +18,8 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
     /// By partition, a higher floor that holds here once the copy has these versions.
     private var pendingFloors: [Int: (floor: Stamp, versions: VersionVector)] = [:]
     private var announced: [Int: Stamp] = [:]
-    /// The floor of complete copies keeps rising if only one direction of a link is broken.
+    /// When changed floors may next be persisted. This is limited because the floor of complete copies keeps rising if
+    /// only one direction of a link is broken.
     private var nextWriteMilliseconds = Int64.min
     private var durable: DurableProgress<Floors>
 
@@ -90,7 +91,8 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
         for link in network.upstreams { link.send(.floors(floors)) }
     }
 
-    /// Floors matter only while a member is away, and then they rarely change. A lower one is always safe.
+    /// Persists the floors, but only while a member is away: only then do they matter, and then they rarely change. An
+    /// outdated, lower floor is always safe.
     private func persist(_ now: Moment) {
         guard let log = node.backlog.log, network.health.isMemberAway == true else { return }
         durable.note(network.holdings.floors, at: node.backlog.end)

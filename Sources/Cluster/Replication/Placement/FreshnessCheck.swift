@@ -41,7 +41,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     private var dialsExpectedMilliseconds = Int64.min
     /// The members that this node lost while it was on the smaller side of a network partition.
     private var separatedFrom: Set<Replica> = []
-    /// Quorum rounds use the same messages, and count from 1.
+    /// The number of the last question. It starts high because quorum rounds use the same messages, and count from 1.
     private var lastRound: UInt64 = 1 << 62
     private var nextReviewMilliseconds = Int64.min
 
@@ -103,7 +103,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         if side == .smaller { separatedFrom = Set(others.filter { !isLinked($0) }.map(\.replica)) }
     }
 
-    /// The larger side has served most clients. A peer that returns behind was stopped, and has served none.
+    /// Marks this node as behind when a member from the larger side of a network partition returns, because that side
+    /// has served most clients. A peer that is itself behind was stopped, has served no clients, and is ignored.
     private func noteReunion() {
         for peer in separatedFrom.sorted() {
             guard let holding = network.downstream(from: peer)?.receiving.question.theirs else { continue }
@@ -182,7 +183,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         if isExpected || max(link.openedMilliseconds, link.receiving.appliedMilliseconds) > recent { return true }
         if ahead.milliseconds > recent { return false }
         if replicator.hasHoles(link) || !caughtUpWith.contains(peer) { return true }
-        // The heartbeats of a peer with a full disk wait for its log, and those of a new one have no fence.
+        // Do not wait for a peer that rejects writes: with a full disk its heartbeats wait for its log, and those of a
+        // new peer have no fence.
         return impairment < .rejectsWrites
     }
 

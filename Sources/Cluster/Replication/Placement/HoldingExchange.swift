@@ -16,8 +16,9 @@ struct HoldingExchange {
         for link in network.links where link.isEstablished { announce(on: link, asks: asks) }
     }
 
-    /// A peer applies a departed replica's frames until it hears of the departure, so an earlier report may lack some.
-    /// Only the holding's number distinguishes the answer from such a report, so a cluster that is not spread uses it too.
+    /// Asks all peers for their version vectors again. A peer applies a departed replica's frames until it hears of the
+    /// departure, so an earlier report may lack some. Only the holding's number distinguishes the answer from such a
+    /// report, so a cluster that is not spread uses holdings for this too.
     func askAfterDeparture() {
         for link in network.downstreams { announce(on: link, asks: true) }
     }
@@ -37,7 +38,8 @@ struct HoldingExchange {
         link.send(.versionsRequest)
     }
 
-    /// A downstream's first holding was in its welcome.
+    /// Announces the holding on a new link if that is needed. A downstream has already sent its first holding in the
+    /// handshake's welcome.
     func begin(_ link: PeerLink, hasDepartures: Bool) {
         if hasDepartures, !link.isUpstream { return announce(on: link, asks: true) }
         guard network.holdings.isAnnouncing else { return }

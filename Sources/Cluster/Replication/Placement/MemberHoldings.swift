@@ -31,13 +31,14 @@ struct MemberHoldings {
     /// Nil if the peer has not announced one since this node started.
     subscript(replica: Replica) -> Holding? { announced[replica] ?? (isSpread ? nil : .everything) }
 
-    /// Whether the partition takes frames and states. After its drop is logged, nothing more of it may be.
+    /// Whether the partition accepts frames and states. Once its drop is logged, nothing more of it may be logged.
     @inline(__always)
     func receives(_ partition: Int) -> Bool { !isAnnouncing || own[partition].isHeld && logged[partition].isHeld }
 
     var received: PartitionSet { isAnnouncing ? own.held.intersection(logged.held) : .all }
 
-    /// Writes that these partitions lack do not hold back a peer's heartbeats and acknowledgements.
+    /// The partitions that are filling. Writes that they lack do not hold back a peer's heartbeats and
+    /// acknowledgements.
     var filling: PartitionSet { own.partitions(in: .filling).intersection(logged.partitions(in: .filling)) }
 }
 

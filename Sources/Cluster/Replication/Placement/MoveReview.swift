@@ -78,7 +78,8 @@ struct MoveReview<Locking: PartitionLocking> {
         let lacksMemory = missing.isEmpty ? false : lacksMemory(&census)
         // Eviction may still be making room for the last partitions.
         if lacksMemory == nil || network.node.memory.isFarOverLimit { room = 0 }
-        // A partition without a base keeps its place until a holder returns, so those with one go first.
+        // Take the partitions that a linked peer can give a base for first. Any other would occupy its filling slot
+        // until a holder returns.
         let sourced = network.downstreams.reduce(PartitionSet()) {
             $0.union(replicator.bases(on: $1))
         }
@@ -97,7 +98,8 @@ struct MoveReview<Locking: PartitionLocking> {
         }
     }
 
-    /// A cache is always full, and evicts keys for a new partition. Nil while its keys with a TTL are being counted.
+    /// Whether memory is too short for another partition. Being full is not enough, because a cache is always full and
+    /// evicts keys to make room. Nil while the keys with a TTL are being counted.
     private func lacksMemory(_ census: inout VolatileCensus) -> Bool? {
         let limitBytes = network.node.memory.limitBytes
         let excessBytes = network.node.memory.dataBytes - (limitBytes - limitBytes / 5)
@@ -106,7 +108,7 @@ struct MoveReview<Locking: PartitionLocking> {
             return false
         }
         if network.node.memory.canSpill { return false }
-        // Only the primary may remove keys.
+        // A node that follows a Redis primary cannot evict, because only the primary may remove keys.
         if network.node[gate: .following] != nil { return true }
         // Without enough keys that have a TTL, a new partition would evict all of them, and still not fit.
         if network.node.memory.evictionPolicy.considersVolatileOnly {
@@ -132,7 +134,8 @@ struct MoveReview<Locking: PartitionLocking> {
         wait(partition, next[partition] == .filling ? .base : .answers, next[partition] == .filling ? [] : awaited)
     }
 
-    /// A member that holds nothing of the partition must answer too: it may have taken it in the meantime.
+    /// Whether the member on this link has answered the latest holding. A member that holds nothing of the partition
+    /// must answer too, because it may have taken the partition in the meantime.
     private func hasAnswered(_ link: PeerLink?) -> Bool {
         guard let link else { return faults.contains(.skipsAbsentMembers) }
         return link.receiving.comparison.coversHolding && link.receiving.question.hasFence
@@ -142,7 +145,8 @@ struct MoveReview<Locking: PartitionLocking> {
     // MARK: Dropping
 
     private mutating func advanceSpare(_ partition: Int, _ leaving: inout LeavingTimes) {
-        // Peers may have this node's state without the write, and only this node knows the keys that it has changed.
+        // Keep the partition until a skipped write is repaired: peers may have this node's state without the write, and
+        // only this node knows the keys that the write changed.
         if network.node.quarantine.repairs.contains(where: { $0.partition == partition }) {
             probe("a move waits for the repair of a skipped write")
             next[partition] = .confirmed

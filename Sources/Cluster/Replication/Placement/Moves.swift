@@ -142,7 +142,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         publish()
     }
 
-    /// The flags of the holding promise nothing, so they do not wait for the disk. Returns whether they have changed.
+    /// Updates the holding's status flags, and returns whether they have changed. Peers rely on no flag for safety, so
+    /// the flags do not wait for the disk.
     private func updateFlags() -> Bool {
         let former = holdings.own
         holdings.own.takesWrites = replicator.executor.takesWrites
@@ -166,7 +167,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         var next = review.next
         if next == holdings.own { return }
         if !node.cluster.holdings.prepareToLog(next, isUrgent: false) {
-            // A snapshot is running. The other changes need not wait for it.
+            // A running snapshot prevents drops, so keep those partitions leaving. The other changes need not wait for
+            // it.
             holdings.own.held.subtracting(next.held).forEach { next[$0] = .leaving }
             probe("a snapshot delays the drop of a partition")
             guard next != holdings.own, node.cluster.holdings.prepareToLog(next, isUrgent: false) else { return }
@@ -178,7 +180,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         if holdings.pendingPosition == nil { apply(asks: false) }
     }
 
-    /// A partition enters by filling, and goes by leaving while another member has all of it.
+    /// Checks the invariants of a change: a new partition starts as filling, and one is dropped only from leaving,
+    /// while another member has all of it.
     private func checkMove(to next: Holding) {
         for partition in 0..<Slots.partitionCount where next[partition] != holdings.own[partition] {
             switch (holdings.own[partition], next[partition]) {
@@ -250,7 +253,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         if !next.unconfirmed.isEmpty, replicator.announcing.pausedFences == nil { pause() }
         let cut = replicator.stability.cut
         let former = holdings.logged
-        // A base covers the node's cut, also if the join found nothing new and so left the partition's cut alone.
+        // Raise the cut of each partition that has its base. A base covers the node's cut, but a join that found
+        // nothing new has left the partition's cut unchanged.
         next.takingClients.intersection(former.unconfirmed).forEach { partition in
             replicator.executor.slice(of: partition) { node.partitions[partition].pointee.causal.raiseCut(to: cut) }
         }
@@ -303,7 +307,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         if !plan.isEmpty, !isMoving { log(.notice, "finished moving partitions: this node holds \(next)") }
     }
 
-    /// For changes that promise the peers nothing, and so need not wait for the disk.
+    /// Applies a holding without waiting for the disk. Only for changes that promise the peers nothing.
     private func changeAtOnce(to next: Holding) {
         _ = node.cluster.holdings.prepareToLog(next, isUrgent: true)
         enter(next)
@@ -357,7 +361,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             }
             let sources = network.downstreams.filter { self.replicator.bases(on: $0).contains(partition) }
             guard let source = sources.min(by: { cost($0) < cost($1) }) else {
-                // Without a base, the origins of held frames supply what precedes them.
+                // No peer can give a base, so ask the origins of the held frames for the writes that precede those
+                // frames.
                 if !replicator.repair.isNeeded(partition: partition) {
                     replicator.requestGaps(partition, answeredBy: nil, now)
                 }
@@ -371,8 +376,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// A fence comes only from its author, so a peer's heartbeat does not show that it has more of a silent member's
-    /// writes. The holders are asked instead.
+    /// Asks the other holders for the writes of a silent member. A fence comes only from its author, so a peer's
+    /// heartbeat does not show that the peer has more of those writes.
     private func relay(_ now: Moment) {
         guard holdings.isSpread, now.monotonicMilliseconds >= nextRelayMilliseconds else { return }
         nextRelayMilliseconds = now.monotonicMilliseconds + settings.timing.gapMilliseconds

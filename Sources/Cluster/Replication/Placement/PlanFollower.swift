@@ -48,7 +48,7 @@ final class PlanFollower: PeerProtocol {
         guard now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
         nextReviewMilliseconds = now.monotonicMilliseconds + reviewMilliseconds
         readTable(now)
-        // The table of a joiner has no other row until a member has sent its own.
+        // Make no plan yet: a joiner's member table has only its own row until a member has sent its table.
         guard network.formation.isMember || network.hasEverMet else { return }
         let isSteady = now.monotonicMilliseconds - latestSinceMilliseconds >= settings.timing.planDelayMilliseconds
         // A node that has just started has no earlier plan to keep to.
@@ -111,7 +111,8 @@ final class PlanFollower: PeerProtocol {
         }
     }
 
-    /// One member's `copies` applies to its whole region, which its operator may not have meant.
+    /// Warns if another member sets `copies` and this node does not. The setting applies to the whole region, which the
+    /// operator may not have meant.
     private func reportForeignCopies() {
         let members = Placement.members(of: network.members, region: settings.region)
         guard settings.placement.copies == nil, network.holdings.own.isEverything, network.formation.isMember,
@@ -151,7 +152,8 @@ final class PlanFollower: PeerProtocol {
         if sharesVerdicts { share(dead: limit > 0 ? due : []) }
     }
 
-    /// The mark in the member table ends the quorum claims of a dead member. Only that member removes it.
+    /// Marks dead overdue members in the member table, which ends their quorum claims, and clears this node's own mark.
+    /// Only the marked member removes its mark.
     private func share(dead due: [MemberEntry]) {
         var changed = network.members.present.filter { row in
             if row.overdue.isSet { return row.node == nodeID }

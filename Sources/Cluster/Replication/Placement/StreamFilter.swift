@@ -38,7 +38,7 @@ struct StreamFilter {
         isActive = wanted != .all
     }
 
-    /// Removes the unwanted ones of the whole frames that follow `mark`.
+    /// Removes the frames that the peer does not want from the complete frames after `mark`.
     @inline(__always)
     func apply(to buffer: inout ByteBuffer, from mark: Int) {
         if isActive { remove(from: &buffer, mark) }

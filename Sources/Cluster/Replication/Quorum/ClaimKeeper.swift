@@ -30,7 +30,8 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     private let writingBack: QuorumRound
     /// By partition, the reads that have succeeded. Each counts once the log is durable up to its position.
     private var results: [Int: (electorate: Electorate, position: UInt64)] = [:]
-    /// The partitions that were absent since the last review. A vote does not pass to the next copy.
+    /// The partitions that this node has not held at some time since the last review. A new copy does not inherit the
+    /// vote of a dropped one.
     private var dropped = PartitionSet()
     /// The changes of the running review.
     private var changed: [Row: [Claim]] = [:]
@@ -38,7 +39,7 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     private var idleTableVersion: UInt64?
     private var nextReviewMilliseconds = Int64.min
 
-    /// A later poll gets new answers, in case one has writes that were lost since.
+    /// A poll is restarted after this long, in case one of its answers names writes that have since been lost.
     private static var pollMillisecondsMax: Int64 { 15_000 }
 
     init(_ replicator: Replicator<Locking>, _ polls: VersionPolls<Locking>, recovered: RecoveredState) {
@@ -71,7 +72,7 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
 
     func tick(_ now: Moment) {
         guard hasWork, now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
-        // Every member stores and passes on each change, so a large cluster makes fewer.
+        // Every member stores and passes on each change of a claim, so a larger cluster reviews less often.
         nextReviewMilliseconds = now.monotonicMilliseconds + 30 * Int64(network.detector.watched.count + 1)
         guard let own = ownRow, !own.status.isGone else {
             idleTableVersion = network.members.version
@@ -143,8 +144,8 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// Every node holds the shared partition, and a majority of all nodes would not outlast the losses that the other
-    /// partitions do. So it has the voters of the next partition.
+    /// Whether this node should vote on the shared partition. Every node holds it, but a majority of all nodes would
+    /// not survive the losses that other partitions survive. So it has the same voters as the next partition.
     private func votesOnSharedPartition(_ state: Claim.State) -> Bool {
         guard let planned = network.plan.placement?.holders(of: Holding.sharedPartition + 1), !planned.contains(nodeID)
         else {
@@ -199,7 +200,8 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// A region that has shrunk may have fewer holders left than a majority of the former ones.
+    /// The number of voters that the partition can still have. A region that has shrunk may have fewer holders left
+    /// than a majority of the former ones.
     private func possibleVoterCount(_ electorate: Electorate) -> Int {
         let holders = electorate.seats.count { $0.isPresent && $0.state != .resigned }
         return max(network.plan.placement?.copies ?? electorate.members.count, holders)
@@ -213,8 +215,9 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
         return !isEarning || poll.electorate.mayAddVoter { $0 == replica || poll.hasCaughtUp(with: $0) }
     }
 
-    /// Ending a claim is always safe, but it waits for enough other voters, so that a member that returns is of use at once
-    /// where it is needed. Returns the number of claims that still wait.
+    /// Ends the claims of overdue members, and returns the number of claims that still wait. Ending a claim is always
+    /// safe, but it waits until there are enough other voters, so that a returning member can vote at once where it is
+    /// needed.
     private func endOverdueClaims() -> Int {
         var waitingCount = 0
         for row in network.members.present where row.region == settings.region && network.isOverdue(row) {

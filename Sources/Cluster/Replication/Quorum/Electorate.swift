@@ -60,8 +60,8 @@ struct Electorate: Equatable {
         return tally
     }
 
-    /// Whether a command may run. Too few seats are silent to hide a write, and enough voters have answered that one
-    /// knows of every new seat. A write also needs enough voters to acknowledge it.
+    /// Whether a command may run: the silent seats must be too few to hide a write, and enough voters must have
+    /// answered that one of them knows of every new seat. A write also needs enough voters to acknowledge it.
     func admits(_ tally: Tally, writes: Bool) -> Bool {
         tally.silentCount < majority && tally.voterCount > copies - majority
             && (!writes || tally.voterCount >= majority)

@@ -107,10 +107,11 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         }
     #endif
 
-    /// `reachable` waits for no other member, because no other is a home.
+    /// The consistency `reachable` waits only for members that are alive, because only those can be a home.
     private func isAlive(_ member: Replica) -> Bool { network.detector.condition(of: member) == .alive }
 
-    /// Such a member is alive, but holds this node's frames until its clock has reached them.
+    /// Whether the member's clock is behind this node's by more than the limit. Such a member is alive, but holds this
+    /// node's frames until its clock has reached their stamps.
     private func hasClockFarBehind(_ member: Replica) -> Bool {
         guard let lead = network.downstream(from: member)?.receiving.clockLeadMilliseconds else { return false }
         let ownLead = network.now.unixMilliseconds - network.now.monotonicMilliseconds
@@ -143,7 +144,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
             if round.purpose == .quorum {
                 return poll.electorate.admits(polls.tally(poll, of: partition), writes: writes)
             }
-            // The writers may have left this node out, as stalled, so a read must not settle for its own copy.
+            // Only a write goes ahead after the timeout. The writers may have left this node out as stalled, so a read
+            // must not rely on its own copy.
             return isLate && command.writes || poll.asked.allSatisfy { poll.hasCaughtUp(with: $0) || !isAlive($0) }
         }
         func mayAdmit(_ partition: Int) -> Bool {

@@ -5,7 +5,7 @@ import A2NodeState
 import A2PeerWire
 
 struct QuorumRegion {
-    /// With this node. A node that is changing its replica id has two rows.
+    /// The members of the region, including this node. A node that is changing its replica id has two rows.
     private(set) var members: [MemberEntry] = []
     /// Rises whenever an electorate may have changed.
     private(set) var version: UInt64 = 0

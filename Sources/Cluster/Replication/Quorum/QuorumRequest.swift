@@ -5,7 +5,7 @@ import A2NodeState
 
 /// The partitions that a command may read, and whether it may write to them.
 public struct QuorumScope: Equatable, Sendable {
-    /// `all` stands for those that the node has.
+    /// `all` stands for all partitions that this node holds.
     public let partitions: PartitionSet
     public let writes: Bool
 
@@ -66,7 +66,7 @@ public struct QuorumRequest: Sendable {
 public struct QuorumOutcome: Sendable {
     /// The goal was reached in time, in all partitions of the request's scope.
     public var isReached: Bool
-    /// The partitions in which it was reached for reads, and for writes.
+    /// The partitions in which the goal was reached for reads, and for writes.
     public var readable = PartitionSet()
     public var writable = PartitionSet()
     /// After a refusal, the members that were missing, for the error text.

@@ -16,7 +16,7 @@ final class QuorumRound {
 
     struct Answer {
         let phase: HoldingPhase
-        /// False if the member may lack writes that it has acknowledged. It then counts as silent.
+        /// False if the member may lack writes that it has acknowledged. The member then counts as silent.
         let isIntact: Bool
         /// Its version vector, while this node lacks some of those writes.
         var lead: VersionVector?
@@ -31,7 +31,7 @@ final class QuorumRound {
         /// Answers to earlier questions may be older than the poll.
         let firstNumber: UInt64
         let startMilliseconds: Int64
-        /// An answer counts only if it covers this.
+        /// For a write-back, the writes that an answer must cover in order to count. Empty for other polls.
         var result = VersionVector()
         /// Looked up, never iterated.
         var answers: [Replica: Answer] = [:]

@@ -18,7 +18,7 @@ private let repeatMilliseconds: Int64 = 250
 final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.quorumQuestion, .quorumAnswer]
-    /// The disk may have lost acknowledged writes, and this node's claims do not say so yet.
+    /// True if the disk may have lost acknowledged writes, and this node's claims do not record that yet.
     var distrustsClaims = false
     private let replicator: Replicator<Locking>
     private var region = QuorumRegion()

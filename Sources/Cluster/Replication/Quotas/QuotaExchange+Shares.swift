@@ -60,10 +60,11 @@ extension QuotaExchange {
         reviewShares(now)
     }
 
-    /// Call for each heartbeat before raising the fences, so that spending under an older roster precedes it.
+    /// Updates the roster of quota shares. Call for each heartbeat before raising the fences, so that spending under an
+    /// older roster precedes the heartbeat.
     func reviewShares(_ now: Moment) {
         if isClockSetBack(now) {
-            // A clock that was ahead made these waits appear to be over.
+            // Restart the waiting periods, which may have appeared to be over only because the clock was ahead.
             shares.roster.shareRest = nil
             for index in shares.roster.members.indices { shares.roster.members[index].retirement = nil }
         }
@@ -87,7 +88,7 @@ extension QuotaExchange {
 
     func annotate(_ heartbeat: inout Heartbeat, _ now: Moment) {
         var report = ShareReport()
-        // A node that has not found its cluster cannot report making room in it.
+        // A node that has not found its cluster yet cannot report that it has reduced its share for joiners.
         let makesRoom = isFounder || ownHolder?.isAdmitted == true || hasHeardMostSeeds
         report.nodes = shares.roster.members.filter { $0.retirement == nil }.map(\.owner.node)
             .filter { makesRoom || $0 == nodeID }
@@ -177,7 +178,8 @@ extension QuotaExchange {
             guard !replicator.recovery.isAsking, haveAll || shares.roster.faults.contains(.admitsNewcomerAtOnce) else {
                 return
             }
-            // No ledger shows what the members have just spent of short rates, so this node waits out a period.
+            // No ledger shows what the members have just spent of rate quotas with short periods, so this node waits
+            // out a period.
             if reports.contains(where: \.hasUnbookedUse) { shares.roster.unbookedRest = unbookedRest(now) }
         }
         let unseen =
@@ -348,7 +350,8 @@ extension QuotaExchange {
             guard holder.presence == .retired, holder.node != own.node else { return member }
             member.hasLeftInOrder = holder.hasLeftInOrder
             member.retirement = shares.roster.members.first { $0.owner == holder.owner }?.retirement
-            // Some of that node's transfers may so far have reached only another member.
+            // Wait until this node has all members' data, because some of the retired node's transfers may have reached
+            // only another member.
             if member.retirement == nil, replicator.departures.isEmpty,
                 otherHolders.allSatisfy({ $0.replica == nil || toldLink($0) != nil })
             {

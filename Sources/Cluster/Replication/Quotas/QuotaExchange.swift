@@ -78,7 +78,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             syncedPosition = 0
             tickListed(now)
             if mayWrite(now) { keepQuotasUp(now) }
-            // A QUOTASET may wait for the upkeep, here or at a peer.
+            // Signal each finished pass of upkeep, because a QUOTASET may be waiting for it, here or at a peer.
             if nextPartition == 0 { node.quotas.changeCount.add(1, ordering: .sequentiallyConsistent) }
         }
         guard let position = node.backlog.log?.withheldPosition, position > syncedPosition else { return }
@@ -162,7 +162,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// Returns whether a leaving partition may be dropped.
+    /// Transfers this node's tokens in a leaving partition to other nodes. Returns whether the partition may be
+    /// dropped.
     func handOver(_ partition: Int, _ now: Moment) -> Bool {
         let (used, keyCount) = replicator.executor.holdingQuotas(partition) {
             ($0.pointee.quotas.accounts.map(\.key), $0.pointee.quotas.counts.keys)
@@ -181,7 +182,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             && now.unixMilliseconds < (node.backlog.log?.leaseMilliseconds ?? .max)
     }
 
-    /// A frame in a partition without its base would fork this node's writes.
+    /// Whether this node may write transfers in the partition. A frame in a partition without its base would fork this
+    /// node's writes.
     private func serves(_ partition: Int) -> Bool {
         network.holdings.own[partition].hasData && network.holdings.receives(partition)
     }
@@ -215,7 +217,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             let wasAsking = quota.isAsking
             if let (nodes, wanted, needed) = quota.ask(patienceMilliseconds: patience) {
                 if quota.list() { listed.append(key) }
-                // Tokens that arrive would have to be handed over again, and the partition could never be dropped.
+                // Request no tokens for a leaving partition: they would have to be transferred again, and it could
+                // never be dropped.
                 let isLeaving = network.holdings.own[key.key.withView { Slots.partition(of: $0) }] == .leaving
                 for node in nodes where !isLeaving {
                     post(

@@ -10,7 +10,7 @@ import A2PeerWire
 struct QuotaHolders {
     private struct Known {
         var incarnation: UInt128?
-        /// Its holdings arrive on both links, in no common order.
+        /// The member's latest holding. Its holdings arrive on both links, in no common order.
         var announced: Holding?
         var asked = PartitionSet()
         /// The partitions of the node's former directories.
@@ -37,7 +37,8 @@ struct QuotaHolders {
         known[peer.node] = entry
     }
 
-    /// No copy of a member is confirmed while it has no link with this node, so this stays true across a restart.
+    /// The last holding that the node announced; nil if it is unknown or outdated. No copy of a member is confirmed
+    /// while it has no link with this node, so the holding stays true across a restart.
     func lastHolding(of node: UInt8) -> Holding? {
         known[node].flatMap { $0.announced?.held == $0.held ? $0.announced : nil }
     }
@@ -57,7 +58,8 @@ struct QuotaHolders {
                 entry.announced.map { $0.confirmed.union($0.unconfirmed) } ?? PartitionSet())
             copies.uncertain.remove(Holding.sharedPartition)
         }
-        // A restored copy of a directory has the same incarnation.
+        // If no former directory is known, any partition may be affected: a restored copy of a directory has the same
+        // incarnation.
         copies.lost = entry.former.isEmpty ? .all : entry.former
         copies.loss = entry.loss
         return copies

@@ -14,7 +14,7 @@ struct Acknowledger {
     private var acknowledgedPosition: UInt64 = 0
     var load = MergeLoad()
     private(set) var throttle = WriteThrottle()
-    /// When replication last came across a blocked client.
+    /// When replication last saw a blocked client, on the monotonic clock.
     var waitersMilliseconds = Int64.min
 
     /// The least time between two requests while no client waits.
@@ -59,7 +59,8 @@ struct Acknowledger {
 
     private var serving: PartitionSet { network.holdings.own.partitions(in: .serving) }
 
-    /// The applied position has passed over the frames of a filling partition, and over those from before its holding.
+    /// Decides when newly served partitions count in acknowledgements. The applied position alone does not show that,
+    /// because it skips the frames of a partition that was filling or not yet held.
     private func reviewNewCopies(_ link: PeerLink, _ hasHoles: (PeerLink) -> Bool) {
         if link.receiving.question.newCopies.isNews(serving), link.receiving.comparison.coversHolding, !hasHoles(link) {
             link.receiving.question.newCopies.noteCaughtUp(serving, at: node.backlog.end)
@@ -79,7 +80,8 @@ struct Acknowledger {
             link.receiving.owesAcknowledgement = true
         }
         guard link.receiving.owesAcknowledgement else { return }
-        // The writer must know every claim that this node knows. An acknowledgement would overtake a waiting table.
+        // Send the member table first, because the writer must know every claim that this node knows. The
+        // acknowledgement waits while the table is queued, since it would overtake it.
         link.sendChanges(network.members)
         guard link.stream.isEmpty else { return }
         link.receiving.owesAcknowledgement = false
@@ -141,7 +143,8 @@ struct Acknowledger {
         link.sending.hasWaiters = acknowledgement.hasWaiters
         if acknowledgement.hasWaiters { network.pace.hurry(now) }
         link.sending.lag.note(unsentShare: unsentShare(link), isSaturated: acknowledgement.isSaturated, now)
-        // The acknowledgement may have overtaken the holding that it names. The next one counts then.
+        // Count only an acknowledgement for the current holding. One that has overtaken the holding that it names is
+        // skipped, and the next one counts.
         if acknowledgement.holdingNumber == link.sending.filter.number {
             count(acknowledgement, of: peer.node, link)
         }

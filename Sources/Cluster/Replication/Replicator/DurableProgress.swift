@@ -9,7 +9,8 @@ struct DurableProgress<Reading> {
     private var waiting: [(position: UInt64, reading: Reading)] = []
     private(set) var latest: Reading
 
-    /// Under load a reading is taken every millisecond, and the disk may lag behind by seconds.
+    /// The limit on waiting readings. Under load one is taken every millisecond, and the disk may lag behind by
+    /// seconds.
     private static var waitingMax: Int { 256 }
 
     init(_ nothing: Reading) { latest = nothing }

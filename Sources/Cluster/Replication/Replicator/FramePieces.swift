@@ -38,7 +38,7 @@ final class IncomingFrame {
         pending.append(bytes)
         guard let taken = take(pending.view) else { return false }
         guard taken > 0 else { return true }
-        // A new buffer, because the old one has the size of the frame.
+        // Use a new buffer, because the old one has grown to the size of the large frame.
         var rest = ByteBuffer(capacity: 16)
         rest.append(pending.view.dropFirst(taken))
         pending = rest

@@ -24,7 +24,8 @@ struct FramePrefetcher {
             // A single frame has no other to overlap with.
             if count == 0, rest.isEmpty { break }
             partitions[frame.partition].prefetchState()
-            // A server's partitions agree in their seed and their number of databases.
+            // Reading partition 0 is enough: all partitions of a server have the same hash seed and number of
+            // databases.
             guard let place = PlainRecord.firstPlace(in: frame.records),
                 place.database < partitions[0].pointee.databaseCount
             else { continue }

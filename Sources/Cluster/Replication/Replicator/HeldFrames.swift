@@ -53,7 +53,8 @@ struct HeldFrames {
     private var grouped: [(origin: Replica, frames: ArraySlice<(partition: Int, stamp: Stamp)>)] = []
     private(set) var byteCount = 0
 
-    /// An array's header and its place in a queue, which take more than a small frame does.
+    /// The memory charged for each frame beyond its bytes: an array's header and its place in a queue, which exceed a
+    /// small frame.
     static let overheadBytes = 64
 
     var isEmpty: Bool { byteCount == 0 }

@@ -72,7 +72,7 @@ final class LogCatchUp {
             returnToBacklog(link, now)
             return true
         }
-        // Entries that are in neither are about to be written to the log.
+        // Wait: entries that are in neither the log nor the backlog are about to be written to the log.
         guard !isAtEnd, let end else { return false }
         isReading = true
         let read = LogRead(

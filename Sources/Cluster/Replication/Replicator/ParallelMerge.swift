@@ -35,7 +35,7 @@ struct LaneRules {
 private final class Lane<Locking: PartitionLocking> {
     var executor: Executor<Locking>
     private var frames = ByteBuffer()
-    /// The places of its frames in the batch, and of those that it has left.
+    /// The byte ranges in the batch of this lane's frames, and of those that it has left to the peer thread.
     private var places: [Range<Int>] = []
     private(set) var left: [Range<Int>] = []
 
@@ -86,7 +86,7 @@ final class ParallelMerge<Locking: PartitionLocking> {
         /// The length of the whole frames at the start of the batch.
         let byteCount: Int
         let appliedCount: Int
-        /// The places of the others, in order.
+        /// The byte ranges of the frames that the lanes have left to the peer thread, in order.
         let left: [Range<Int>]
     }
 
@@ -94,7 +94,7 @@ final class ParallelMerge<Locking: PartitionLocking> {
     private let framesPerLaneMin: Int
     private var lanes: [Lane<Locking>] = []
 
-    /// A longer batch has a large frame, which is not worth copying.
+    /// A longer batch is not merged in parallel: it contains a large frame, which is not worth copying.
     private static var batchBytesMax: Int { 2 << 20 }
 
     init(_ threads: MergeThreads, framesPerLaneMin: Int) {

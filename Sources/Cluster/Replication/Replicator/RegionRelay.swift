@@ -32,7 +32,8 @@ struct RegionRelay {
             && link.relayOutbox.byteCount < RelayInbox.bytesMax / 2
     }
 
-    /// Whether the link's relay is about to send the same frames. Passing a congested relay would double the traffic.
+    /// Whether the link should wait because its relay is about to send the same frames. Bypassing a congested relay
+    /// would double the traffic.
     func leavesFramesToRelay(_ link: PeerLink, _ now: Moment) -> Bool {
         guard !link.relayOutbox.unacknowledged.isEmpty, let relay = network.link(link.relayOutbox.relay) else {
             return false
@@ -41,7 +42,8 @@ struct RegionRelay {
             && isTarget(link, of: relay, at: relay.streamPlace, now)
     }
 
-    /// Call before sending frames that have taken the link from `place` to its present one.
+    /// Makes the peer on `relay` pass these frames on to the peers of its region whose streams are at `place`. Call
+    /// before sending the frames, which have advanced that link from `place`.
     func share(_ frames: ByteView, count: UInt64, from place: StreamPlace, through relay: PeerLink, _ now: Moment) {
         guard isCandidate(relay) else { return }
         var shared: RelayedFrames?
@@ -64,7 +66,7 @@ struct RegionRelay {
         }
     }
 
-    /// Sends the parts directly whose relay has failed, or for which a client has begun to wait.
+    /// Sends relayed parts again directly if their relay has failed, or a client has begun to wait for them.
     func resendOverdue(isEnding: Bool, _ now: Moment) {
         for link in network.links where !link.relayOutbox.unacknowledged.isEmpty && link.isEstablished {
             // A target acknowledges after each heartbeat.

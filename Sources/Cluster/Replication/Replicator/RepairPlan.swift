@@ -113,7 +113,7 @@ struct RepairPlan {
         return taken
     }
 
-    /// For a partition's first need: whether any of its needs is outstanding.
+    /// Whether the need at `index` is the first of its partition, and a request for that partition is outstanding.
     private func isAskedFrom(_ index: Int) -> Bool {
         let partition = needs[index].partition
         guard index == 0 || needs[index - 1].partition != partition else { return false }

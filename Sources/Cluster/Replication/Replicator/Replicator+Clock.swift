@@ -27,8 +27,9 @@ extension Replicator {
             node.backlog.log?.trustedOffsetMillisecondsMax.store(offsetMax ?? .max, ordering: .relaxed)
         }
         guard isGuarding else { return }
-        // Writes made before the jump was detected have advanced partition clocks, and peers would hold their stamps.
-        // Observing a peer that leads this node, as it leads the others, adds at most twice the limit.
+        // Writes made before a clock jump was detected have advanced partition clocks, and peers would hold their
+        // stamps. A lead of up to twice the limit is innocent: it can come from observing a peer that leads this node,
+        // which leads the others.
         let followedMax = now.unixMilliseconds + 2 * settings.timing.clockLeadMilliseconds
         if clock.isRefused { clock.latestMomentMilliseconds = executor.latestMomentMilliseconds() }
         let lease =
@@ -49,7 +50,8 @@ extension Replicator {
         }
     }
 
-    /// A node that is barred from writing has to raise its fence again, or it could not leave.
+    /// Stops refusing the clock, because another reason bars writes. A barred node has to raise its fence again, or it
+    /// could not leave.
     func stopRefusingClock() {
         clock.yieldGate()
         node.backlog.log?.isClockRefused.store(false, ordering: .releasing)
@@ -101,7 +103,7 @@ struct ClockWatch {
         return isRefused
     }
 
-    /// Another reason keeps the gate closed from now on.
+    /// Call when another reason than the clock keeps the write gate closed from now on.
     mutating func yieldGate() {
         if isRefused { trust = .suspected }
     }

@@ -8,7 +8,8 @@ extension Replicator {
         HeartbeatPace.intervalMilliseconds(isBusy: false, memberCount: network.members.present.count, settings)
     }
 
-    /// Call when a heartbeat arrives. It may have waited at its sender, and then on the way.
+    /// Estimates when the peer made and sent a heartbeat that has just arrived. It may have been queued at its sender,
+    /// and then on the way.
     func date(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         guard !heartbeat.isSign, let peer = link.peerReplica else { return }
         let sentUnixMilliseconds = min(max(heartbeat.unixMilliseconds, 0), 1 << 44)
@@ -22,8 +23,9 @@ extension Replicator {
         link.receiving.lastBeat = (made, sent)
     }
 
-    /// The wall clocks give this time if they agree. Otherwise bounds limit their error: the heartbeat was at least as
-    /// late as it was slower than earlier ones, and it was sent after the fence of this node that it names.
+    /// Estimates how long the heartbeat was in transit. The wall clocks give that time if they agree. Otherwise two
+    /// bounds limit the error: the transit is at least the heartbeat's delay beyond earlier ones, and the heartbeat was
+    /// sent after the fence of this node that it names.
     private func transitMilliseconds(
         of heartbeat: Heartbeat, _ sentUnixMilliseconds: Int64, _ link: PeerLink, _ now: Moment
     ) -> Int64 {
@@ -36,7 +38,8 @@ extension Replicator {
         return min(max(transit, link.receiving.heartbeatDelay.delayMilliseconds), linkAge)
     }
 
-    /// Call once all writes that precede the heartbeat are applied. So are those before any later one that has arrived.
+    /// Updates the lag behind the peer. Call once all writes that precede the heartbeat are applied; the writes before
+    /// any later heartbeat that has arrived are then applied too.
     func noteLag(after heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         guard !heartbeat.isSign, let peer = link.peerReplica, let made = link.receiving.lastBeat?.madeMilliseconds
         else { return }

@@ -52,7 +52,8 @@ extension Replicator {
         if network.formation.isWaiting, isDurable(loading.discardedPosition) {
             switch network.formation.decide() {
             case .found(let id): found(as: Replica(node: id), now)
-            // A client wrote to an unused cluster just before it yielded and closed the write gate.
+            // Found a cluster instead of joining, to keep the data: a client wrote to this node's unused cluster just
+            // before the node gave it up and closed the write gate.
             case .join where !executor.isUnused && !faults.contains(.keepsPartialData): found(as: replica, now)
             case .join(let cluster, let id, let promises): join(cluster, as: id, promises, now)
             case nil: break

@@ -73,8 +73,8 @@ extension Replicator {
 
     // MARK: leaving
 
-    /// Leaves once the reachable members have all of this node's writes, and loaded ones have all its data. The others
-    /// get them from those.
+    /// Leaves the cluster once the reachable members have all of this node's writes, and fully loaded members have all
+    /// its data. The other members get the writes from them.
     func leaveWhenAcknowledged(_ now: Moment) {
         guard network.membership.isLeaving else { return }
         // The backlog holds the peers' frames too, so while they write, no acknowledgement reaches its current end.
@@ -94,7 +94,8 @@ extension Replicator {
         guard isLast || isCovered(now), isTold,
             isLast || !others.isEmpty && hasOpenedKeyspaces && !network.directLinks.holdsVotes
         else { return }
-        // This node may have the only copy of a departed node's last writes. With a dead member, no departure ends.
+        // Wait for pending departures, because this node may have the only copy of a departed node's last writes. Do
+        // not wait while a member is dead, since no departure ends then.
         let isDeparturePending = stability.counted.contains { network.members.current($0)?.status.isGone == true }
         if isDeparturePending, !isLast, others.count + 1 == network.members.present.count { return }
         // A command that was admitted before writes were barred may have finished since.

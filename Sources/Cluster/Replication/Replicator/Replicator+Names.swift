@@ -7,7 +7,8 @@ import A2NodeState
 import A2PeerWire
 
 extension Replicator {
-    /// An id that was used before needs a peer to have supplied all writes made under it.
+    /// Takes a spare replica id; nil if none is suitable. An id that was used before is suitable only once a peer has
+    /// supplied all writes made under it.
     func takeSpare() -> Replica? {
         let hasCaughtUp = network.targets.contains { hasTold($0) }
         return spares.take { id in

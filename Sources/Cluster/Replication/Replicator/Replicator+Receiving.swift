@@ -11,7 +11,8 @@ import A2PeerWire
 extension Replicator {
     /// Call after the handshake. The peer's stream follows.
     func startReceiving(_ link: PeerLink, resume: UInt64?) {
-        // The new stream resends them in complete order; some may have been dropped here for lack of room.
+        // Drop the peer's held frames if some belong to transactions. The new stream resends them completely and in
+        // order, whereas some may have been dropped here for lack of room.
         if let origin = link.peerReplica, held.hasGrouped(origin: origin) { held.removeAll(origin: origin) }
         link.receiving.isResumed = resume != nil
         link.receiving.receivedPosition = resume ?? 0
@@ -114,7 +115,8 @@ extension Replicator {
         return bytes.count - rest.count
     }
 
-    /// A partition without clients needs no protection, and its memory may be exchanged for that of a base.
+    /// Whether large frames are staged for this partition. One without clients needs no staging, and its memory may be
+    /// replaced by that of a base.
     func mayStage(in partition: Int) -> Bool { network.holdings.own[partition].takesClients }
 
     /// Nil if the frame is postponed.
@@ -133,8 +135,9 @@ extension Replicator {
         return outcome
     }
 
-    /// The frames of FLUSHALL arrive together, and each visits every key of its partition. Merged in one turn, they
-    /// would keep this node silent until its peers close their links.
+    /// Merges a flush within this turn's budget; nil if it is postponed. The frames of FLUSHALL arrive together, and
+    /// each visits every key of its partition. Merged in one turn, they would keep this node silent until its peers
+    /// close their links.
     @inline(never)
     private func mergeFlush(_ header: FrameHeader, records: ByteView, bytes: ByteView) -> MergeOutcome? {
         guard flushedBytesInTurn < network.settings.bounds.flushedBytesPerTurnMax,
@@ -270,19 +273,22 @@ extension Replicator {
                 + "instead. Run BGSAVE there before it restarts, and report this bug; see a2 help crashes")
     }
 
-    /// A cache that may not write cannot evict either. It still takes states, which remove about as much as they add.
+    /// Whether peers' frames are refused for lack of memory. That includes a cache that may not write, since it cannot
+    /// evict either. It still takes states, which remove about as much as they add.
     private var stallsFrames: Bool {
         guard node.memory.isFullOfMerges else { return false }
         return node.memory.stallsPeers || !node.memory.hasTier && !executor.takesWrites
     }
 
-    /// The limit of the data has a margin for small frames.
+    /// Whether a large frame does not fit into memory. Small frames always fit, because the limit of the data has a
+    /// margin for them.
     @inline(__always)
     private func lacksRoom(for records: ByteView) -> Bool {
         records.count > MemoryGrant.ungrantedBytesMax && records.count > node.memory.roomForPeersBytes
     }
 
-    /// A frame that waited would also hold up the deletions behind it. The partition with users and settings is exempt.
+    /// Drops a frame that does not fit into memory, and requests the partition's state instead. A frame that waited
+    /// would also hold up the deletions after it. The partition with users and settings is exempt.
     @inline(never)
     private func leaveToState(_ header: FrameHeader, _ link: PeerLink, _ now: Moment) {
         guard !executor.versions(header.partition).covers(header.stamp) else { return }

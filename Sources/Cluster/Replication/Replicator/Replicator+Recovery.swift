@@ -47,8 +47,8 @@ extension Replicator {
         if !faults.contains(.usesSparesOfCopy) { spares.discardAll() }
     }
 
-    /// A peer that has more of this node's writes than a disk that counts as complete reveals a rollback, even one that
-    /// is too short for the runs to show.
+    /// Detects a rollback of this node's disk: a peer has more of this node's writes than a disk that counts as
+    /// complete. This reveals even a rollback that is too short for the runs to show.
     func checkOwnWrites(in report: VersionsReport, of peer: PeerIdentity) {
         guard recovery.isAsking, recovery.isWhole, network.runs.id != nil,
             report.partitions.contains(where: {
@@ -70,7 +70,8 @@ extension Replicator {
         if recovery.isCopy, !recovery.isAsking, node[gate: .barred] == nil { settleHomeAlone() }
         guard recovery.isAsking, !network.isDoubted, network.formation.isMember else { return }
         if faults.contains(.noGate) { return openGate(isSure: true, now) }
-        // Peers may have received writes of a departed replica since they answered, so they are asked once more.
+        // Pending departures must end first: peers may have received writes of a departed replica since they answered,
+        // so they are asked once more.
         let isSure =
             departures.isEmpty && network.targets.allSatisfy { $0.isSelf || network.isDeserted($0) || hasTold($0) }
         // The process that holds this node's id may be its own previous run, which the peers will time out soon. If
@@ -108,7 +109,8 @@ extension Replicator {
         network.members.present.filter { $0.node != nodeID && !hasTold($0.replica) }
     }
 
-    /// The original may have continued under another id, and only the unreachable members may know that.
+    /// Reports the unreachable members that a copied directory waits for. Its original may have continued under another
+    /// replica id, and only those members may know that.
     private func reportAwaitedMembers(_ awaited: [MemberEntry]) {
         let names = awaited.filter { network.peer($0.replica)?.downstream == nil }.map(\.label).joined(separator: ", ")
         guard names != recovery.awaited else { return }
@@ -126,14 +128,16 @@ extension Replicator {
         log(.warning, text)
     }
 
-    /// No peer has more of this node's writes than its directory does, so that no longer counts as a copy.
+    /// Starts serving, and stops treating the directory as a copy. Call when no peer has more of this node's writes
+    /// than the directory does.
     func settleHome() {
         network.beginServing()
         node.cluster.routing.isOutdated.store(false, ordering: .relaxed)
         if recovery.adoptDirectory() { network.actions.append(.keepHome) }
     }
 
-    /// A node that has no peer to ask accepts writes at once. A copy stays marked as one until its voter files are its own.
+    /// `settleHome` for a node that has no peer to ask, and so accepts writes at once. A copied directory stays marked
+    /// as a copy until its keyspaces are open under the new voting right.
     func settleHomeAlone() {
         if !recovery.isCopy || hasOpenedKeyspaces { settleHome() }
     }
@@ -161,8 +165,9 @@ extension Replicator {
         link.receiving.comparison.isFinished && !repair.isNeeded(link: link.number, ofOrigin: false)
     }
 
-    /// In a spread cluster a node that has lost its disk cannot collect its former writes, because it does not hold their
-    /// partitions. The departure of its former replica id brings them to all holders instead.
+    /// Whether the node must take a new replica id. In a spread cluster a node that has lost its disk cannot collect
+    /// its former writes, because it does not hold their partitions. The departure of its former replica id brings them
+    /// to all holders instead.
     private var needsNewName: Bool {
         guard network.holdings.isSpread, !recovery.isWhole, !faults.contains(.keepsNameAfterLoss) else { return false }
         return network.holdings.hasForgottenPartitions
@@ -172,7 +177,8 @@ extension Replicator {
     }
 
     private func openGate(isSure: Bool, _ now: Moment) {
-        // A copy must stay marked as one until its partitions are filling on the disk too, and its voter files are its own.
+        // A copied directory must stay marked as a copy until its partitions are filling on the disk too, and its
+        // keyspaces are open under the new voting right.
         guard network.holdings.pendingPosition == nil, !recovery.isCopy || hasOpenedKeyspaces else { return }
         let former = replica
         let hasWritten = (0..<Slots.partitionCount).contains { !executor.versions($0)[replica].isZero }

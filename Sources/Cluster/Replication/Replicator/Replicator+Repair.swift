@@ -53,7 +53,8 @@ extension Replicator {
         noteProgress(link, now)
     }
 
-    /// A peer has a write that this node considers applied. Catch-up would not fetch it, and no digest would reveal it.
+    /// Logs a violated fence: a peer has a write that this node lacks but considers applied. Catch-up would not fetch
+    /// it, and no digest would reveal it.
     private func complainOfFence(_ stamp: Stamp, _ here: VersionVector, _ partition: Int) {
         guard stamp.replica != replica, network.holdings.own[partition].isComplete,
             brokenFences.insert(stamp.replica).inserted
@@ -197,7 +198,8 @@ extension Replicator {
         for other in network.downstreams { noteProgress(other, now) }
     }
 
-    /// A state that does not fit is requested again only rarely, and at about 30 MB a second.
+    /// Schedules another request for a state that could not be joined. If it did not fit into memory, the pause is at
+    /// least five seconds, and limits such transfers to about 30 MB a second.
     private func postpone(_ request: UInt64, _ link: PeerLink, _ now: Moment, lackingBytes: Int = 0) {
         let pause = lackingBytes > 0 ? 5000 + Int64(repair.unmergedBytes >> 15) : settings.timing.gapMilliseconds
         repair.postpone(
@@ -205,7 +207,8 @@ extension Replicator {
         link.receiving.stateRequest = nil
     }
 
-    /// A complete copy has every write up to any node's cut.
+    /// Whether a peer's copy can be a base. A complete copy has every write up to any node's cut; a serving one only up
+    /// to its floor.
     private func isBase(_ phase: HoldingPhase, floor: Stamp) -> Bool {
         phase.isComplete || phase == .serving && (floor >= stability.cut || faults.contains(.takesAnyBase))
     }

@@ -110,7 +110,8 @@ extension Replicator {
         node.backlog.releaseLargeFrames(acknowledged: acknowledged, isPeerAway: isPeerAway)
     }
 
-    /// A peer whose link breaks catches up from the log. Without one, it needs everything that it has not acknowledged.
+    /// Tells the backlog which entries to keep in memory for peers. A peer whose link breaks catches up from the log;
+    /// on a node without a log, it needs every entry that it has not acknowledged.
     func keepBacklogForPeers() {
         guard node.backlog.log == nil else {
             let cursors = Array(network.upstreams).map(\.sending.cursor)

@@ -97,9 +97,9 @@ extension Replicator {
         return UInt64(max(lease - Stamp.epochMilliseconds, 0)) << Stamp.counterBits
     }
 
-    /// A fence from an earlier run of this replica still binds this one, whatever its clock says now. A cut beyond this
-    /// node's fence predates its sender counting this node; it is bounded by the sender's fence, and local writes must
-    /// be later than that too.
+    /// Makes this node write later than the promises that a heartbeat reveals. A fence from an earlier run of this
+    /// replica still binds this run, whatever its clock says now. A cut beyond this node's fence dates from before its
+    /// sender counted this node; it is bounded by the sender's fence, and local writes must be later than that too.
     func keepFormerPromise(_ heartbeat: Heartbeat) {
         keepFormerPromise(in: heartbeat.applied)
         guard heartbeat.cut.tick > max(fences[replica].tick, recovery.promisedTick) else { return }

@@ -31,7 +31,8 @@ extension Replicator {
         if exchange(&network.voting.right, with: right) != right { network.directLinks.notePolicyChange() }
     }
 
-    /// A silent member delays the votes no longer than it delays the writes of a node with a complete disk.
+    /// Whether the reachable members have accepted this run. A silent member delays the votes no longer than it delays
+    /// the writes of a node with a complete disk.
     private func isAcceptedByPeers(_ now: Moment) -> Bool {
         guard recovery.isAsking else { return true }
         if network.targets.contains(where: \.refusesAsDuplicate) { return false }

@@ -29,7 +29,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var isCounting = false
     /// Cuts or fences have advanced and have not been passed to the partitions yet.
     var adoptsCuts = false
-    /// The cut that all partitions have. No later one is announced, because the frame of a long script carries it.
+    /// The stable cut that all partitions have adopted. No later cut is announced, because the frame of a running long
+    /// script still carries this one.
     var adoptedCut = Stamp.distantFuture
     /// Replicas whose fences have been logged as violated.
     var brokenFences: Set<Replica> = []
@@ -152,7 +153,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         acknowledger.tick(hasHoles: hasHoles)
     }
 
-    /// Whether the arrival of a frame calls for nothing but its acknowledgement.
+    /// Whether replication is in its steady state, in which a received frame needs no further work than its
+    /// acknowledgement.
     var isSteady: Bool {
         held.isEmpty && repair.isEmpty && !adoptsCuts && handOver == nil && !recovery.isAsking
             && network.formation.isMember

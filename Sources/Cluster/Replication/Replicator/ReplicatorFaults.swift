@@ -106,9 +106,9 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let takesCutForFloor = ReplicatorFaults(rawValue: 1 << 18)
     /// A serving copy has the floor of its node's confirmed ones.
     public static let givesServingCopiesOwnFloor = ReplicatorFaults(rawValue: 1 << 19)
-    /// A serving copy does not adopt the floors of the holders that it has caught up with.
+    /// A serving copy keeps the floor of its base, and does not adopt those of the holders that it has caught up with.
     public static let keepsFloorOfBase = ReplicatorFaults(rawValue: 1 << 20)
-    /// A node takes a replica id that no member in reach knows to be used.
+    /// A node takes any replica id that no reachable member knows to be used, instead of one of its spares.
     public static let guessesReplicaID = ReplicatorFaults(rawValue: 1 << 15)
     /// A gift of spare ids stays on the giver's disk.
     public static let keepsGivenSpares = ReplicatorFaults(rawValue: 1 << 16)

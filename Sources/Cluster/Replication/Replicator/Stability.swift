@@ -13,7 +13,8 @@ public struct Stability: Sendable {
         let replica: Replica
         /// Fences: for each replica the stamp up to which this member has everything.
         var applied = VersionVector()
-        /// Like `applied`, but only from fenced heartbeats. Otherwise frames of its previous run may still arrive.
+        /// Like `applied`, but only from heartbeats with a fence. Without a fence, frames of the member's previous run
+        /// may still arrive.
         var appliedWithFence = VersionVector()
         var announcedCut = Stamp.zero
         /// The lowest fence in `applied` among the counted replicas.
@@ -27,7 +28,8 @@ public struct Stability: Sendable {
         didSet { invariant(settleCut >= oldValue, "the settle cut falls") }
     }
 
-    /// While the node has a partition that its fences do not speak for, its cut does not advance.
+    /// While true, the cut does not advance. Set while the node has an unconfirmed partition, which may lack writes
+    /// that its fences cover.
     public var isPaused = false { didSet { recompute() } }
 
     public init() {}
@@ -62,7 +64,8 @@ public struct Stability: Sendable {
         recompute()
     }
 
-    /// The same announcement came with a fence, so everything that the member wrote before it is here.
+    /// Call if the announcement given to `note` came with a fence, so that everything the member wrote before it is
+    /// here.
     public mutating func confirm(applied: VersionVector, by replica: Replica) {
         guard let index = index(of: replica) else { return }
         members[index].appliedWithFence.formUnion(applied)
@@ -115,7 +118,8 @@ public struct Stability: Sendable {
         }
         if !isPaused { cut = max(cut, lowest) }
         settleCut = max(settleCut, announced)
-        // This node announces no more than its cut. The peers alone decide only if it is not a member.
+        // This node announces no more than its cut, so the settle cut can pass the cut only if this node is not counted
+        // as a member.
         invariant(
             settleCut <= max(cut, settledBefore) || members.allSatisfy { $0.announcedCut > cut },
             "the settle cut has passed the cut")

@@ -4,7 +4,8 @@ import A2Execution
 import A2Keyspace
 
 struct StagedFrames {
-    /// An abandoned frame has no link. It stays while its partition is parked.
+    /// The frames with their link numbers. An abandoned frame has no link, and stays here while its partition is
+    /// parked.
     private var frames: [(link: Int?, frame: StagedFrame)] = []
 
     var isEmpty: Bool { frames.isEmpty }

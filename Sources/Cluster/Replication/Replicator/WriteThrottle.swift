@@ -5,13 +5,15 @@
 import A2Membership
 
 struct WriteThrottle {
-    /// Why a link is behind. A peer that fell behind for another reason is saturated too while it catches up, so it
-    /// counts only if it has been saturated ever since it was last up to date.
+    /// Tracks whether a link is behind because its peer cannot merge fast enough. A peer that fell behind for another
+    /// reason is saturated too while it catches up, so it counts only if it has been saturated ever since it was last
+    /// up to date.
     struct Lag {
         private var isDueToMerging = false
         private var notedMilliseconds = Int64.min
 
-        /// A saturated peer still acknowledges far more often.
+        /// A peer that is silent for longer does not count as saturated, because a saturated one still acknowledges far
+        /// more often.
         private static let silenceMillisecondsMax: Int64 = 500
 
         /// Call for each acknowledgement. `unsentShare` is the part of the backlog's capacity that the link has not sent.
@@ -34,7 +36,7 @@ struct WriteThrottle {
 
     private static let periodMilliseconds: Int64 = 20
     private static let pauseMillisecondsMax = 15.0
-    /// The pause grows from nothing to its maximum between these shares.
+    /// The pause grows from zero to its maximum as the unsent share of the backlog grows between these two values.
     private static let shareMin = 0.25
     private static let shareMax = 0.5
 

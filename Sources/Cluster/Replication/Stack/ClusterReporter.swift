@@ -8,7 +8,8 @@ import A2NodeState
 import A2PeerWire
 
 private let reportMilliseconds: Int64 = 100
-/// After a silence of this length, a peer's writes get as long to arrive before they count for ready-lag-seconds.
+/// A peer that was silent for longer than this gets the same time after its return before its lag counts for
+/// ready-lag-seconds.
 private let returnMilliseconds: Int64 = 2000
 
 final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
@@ -49,7 +50,8 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
 
     private var presentActivity: UInt64 { node.backlog.end &+ network.counters.framesReceived }
 
-    /// Whether nothing is under way, and no failure is in sight. This timer also runs the failure detector.
+    /// Whether the next report may be put off: nothing is under way, and no failure is suspected. That matters because
+    /// the report's timer also runs the failure detector.
     private func isQuiet(_ report: ClusterReport) -> Bool {
         report.isMember && replicator.isSteady && !network.detector.isDiskLate
             && report.peers.allSatisfy { peer in
@@ -65,7 +67,8 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     }
 
     func publish(_ now: Moment) {
-        // A process that was stopped may never see a silent peer, but its peers have sent its clients elsewhere.
+        // An expired report shows that this process was paused. It may never see a silent peer, but its peers have sent
+        // its clients elsewhere.
         if now.monotonicMilliseconds >= network.counters.expiryMilliseconds {
             seniority = Seniority()
             network.notify(.wasPaused)
@@ -123,7 +126,8 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         return entrance
     }
 
-    /// A peer with a full disk reads only the link that it has dialled. Release 0.11 refuses the message there.
+    /// Sends this node's client address on both links, because a peer with a full disk reads only the link that it has
+    /// dialled. A peer of release 0.11 refuses the message on that link, and gets it only on the other.
     private func announceEntrance(on link: PeerLink) {
         if link.isUpstream || link.runs != nil, let entrance { link.send(.entrance(entrance)) }
     }
@@ -195,7 +199,8 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         return status
     }
 
-    /// Before the first heartbeat, the fence from an earlier run of this node tells what it has.
+    /// This node's lag behind a peer; nil if it is unknown. Before the first heartbeat, it is derived from the peer's
+    /// fence as an earlier run of this node stored it.
     private func lag(behind peer: Replica, _ now: Moment) -> StreamLag? {
         let start = startMilliseconds ?? now.monotonicMilliseconds
         startMilliseconds = start

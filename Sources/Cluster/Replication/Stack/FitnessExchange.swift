@@ -64,7 +64,8 @@ final class FitnessExchange: PeerProtocol {
         let isSeenByPeer: Bool
     }
 
-    /// Loss between regions is no reason to send clients there, where they would suffer from it too.
+    /// The packet loss with the peers of this region. Loss between regions is no reason to send clients to another
+    /// region, where they would suffer from it too.
     private func lossesInRegion(_ now: Moment) -> [LossWithPeer] {
         network.members.present.compactMap { member in
             guard member.region == settings.region, let peer = network.peer(member.replica),
@@ -77,7 +78,8 @@ final class FitnessExchange: PeerProtocol {
         }
     }
 
-    /// The loss is this node's fault if it has it with most of its neighbours, and these have none with each other.
+    /// Blames this node for packet loss if it loses packets with most of its neighbours, and those lose none among
+    /// themselves.
     private func judgeOwnLoss(_ losses: [LossWithPeer], _ now: Moment) {
         let witnesses = losses.filter { loss in
             guard lossyPeers.contains(loss.peer) || loss.isSeenByPeer,
@@ -90,13 +92,14 @@ final class FitnessExchange: PeerProtocol {
 }
 
 extension PeerNetwork {
-    /// The last report outlasts a link that is being replaced. A peer of release 0.11 says only whether Sentinel clients may use it.
+    /// The peer's latest fitness report, which is kept while a link is being replaced. A peer of release 0.11 says only
+    /// whether Sentinel clients may use it.
     func fitness(of replica: Replica) -> FitnessReport? {
         guard let peer = peer(replica) else { return nil }
         let links = [peer.upstream, peer.downstream].compactMap { $0.flatMap(link) }
         if let report = links.lazy.compactMap(\.fitness.received).first { return report }
         guard links.contains(where: { $0.runs == nil }) else { return peer.fitness }
-        // A full disk keeps this node from reading the entrance.
+        // A missing entrance counts as ready, because a full disk keeps this node from reading that message.
         let isReady = !links.contains { $0.entrance?.readyUnixMilliseconds == 0 }
         return FitnessReport(own: isReady ? .best : .worst, echo: .worst)
     }

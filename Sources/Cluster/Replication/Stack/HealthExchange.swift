@@ -11,9 +11,10 @@ final class HealthExchange: PeerProtocol {
     private var sent: (number: Int, codes: [Finding.Code], milliseconds: Int64)?
     private var dueMilliseconds = Int64.min
 
-    /// The exchange has no timer, because `ClusterReporter` causes a turn several times a second.
+    /// How often a turn checks for a new health report. The exchange has no timer, because `ClusterReporter` causes a
+    /// turn several times a second.
     private static let lookMilliseconds: Int64 = 100
-    /// A report with the same codes is sent only to refresh its figures.
+    /// The interval at which a report with unchanged codes is sent again, only to refresh its figures.
     private static let refreshMilliseconds: Int64 = 3000
 
     init(_ network: PeerNetwork) { self.network = network }
@@ -32,8 +33,9 @@ final class HealthExchange: PeerProtocol {
             ofPeer: peer.node)
     }
 
-    /// Release 0.10 has the format level of 0.11, and a handshake names no release, so only its report reveals it. Its
-    /// anti-entropy chooses blindly between copies with equal stamps, and would spread a damaged value.
+    /// Refuses a peer that runs release 0.10, whose anti-entropy chooses blindly between copies with equal stamps and
+    /// would spread a damaged value. Only its health report reveals it, because 0.10 has the format level of 0.11 and a
+    /// handshake names no release.
     private func refuseUnsupported(_ peer: PeerIdentity, _ now: Moment) {
         let refusal = Refusal(
             .protocolVersion,
@@ -59,7 +61,7 @@ final class HealthExchange: PeerProtocol {
     func tick(_ now: Moment) {
         guard now.monotonicMilliseconds >= dueMilliseconds else { return }
         dueMilliseconds = now.monotonicMilliseconds + Self.lookMilliseconds
-        // A joiner's report may be older than its name.
+        // Skip a report that a joiner made before it got its present name.
         guard let (health, number) = node.health.latest, number != sent?.number, health.name == node.name else {
             return
         }

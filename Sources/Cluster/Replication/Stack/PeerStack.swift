@@ -189,7 +189,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.notify(.statusChanged)
     }
 
-    /// Stops accepting writes. The node leaves once it has handed over all its writes.
+    /// Stops accepting writes. The node leaves once its peers have all its writes.
     private func leave(_ now: Moment) {
         guard !network.membership.isOut else { return }
         let mayWrite = quotas.mayWrite(now)
@@ -219,7 +219,7 @@ public final class PeerStack<Locking: PartitionLocking> {
             network.formation.skipsPromises = rules.contains(.skipsPromises)
         }
 
-        /// By partition, the nodes that this one takes for the planned holders; nil for the real plan.
+        /// For tests: sets the planned holders of each partition in place of the computed plan; nil restores that plan.
         public func force(plan: [[UInt8]]?) { moves.forcedPlan = plan }
 
         public func leaveOut(ofQuotas rules: QuotaFaults) { quotas.shares.roster.faults = rules }

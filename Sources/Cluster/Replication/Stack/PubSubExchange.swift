@@ -91,7 +91,8 @@ final class PubSubExchange: PeerProtocol {
         queues[link.number, default: MessageQueue()].append(message)
     }
 
-    /// Call between reading the backlog's end and sending the frames up to there.
+    /// Sends the changes of subscriptions and queues the new published messages. Call between reading the backlog's end
+    /// and sending the frames up to there.
     private func passOnNews() {
         guard node.listeners.interest.hasNews else { return }
         let news = node.listeners.interest.takeNews()
@@ -135,8 +136,9 @@ final class PubSubExchange: PeerProtocol {
         while let message = queues[link.number]?.popFirst(upTo: .max) { node.listeners.channels.deliver(message) }
     }
 
-    /// Estimates the delay for queue turns. A heartbeat's age includes latency and clock skew. The round trip allows
-    /// for a peer that has not yet learned that this node takes turns too.
+    /// Estimates the peer's delay for `Turns`, the time slices in which nodes deliver queue elements. A heartbeat's age
+    /// includes latency and clock skew. The round trip allows for a peer that has not yet learned that this node takes
+    /// turns too.
     private func noteDelay(_ heartbeat: Heartbeat, of peer: PeerIdentity, _ now: Moment) {
         let age = now.unixMilliseconds - min(max(heartbeat.unixMilliseconds, 0), now.unixMilliseconds)
         node.listeners.interest.note(

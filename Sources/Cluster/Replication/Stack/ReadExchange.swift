@@ -18,7 +18,8 @@ final class ReadExchange<Locking: PartitionLocking>: PeerProtocol {
     private var hasNewHolder = false
     private var dueMilliseconds = Int64.min
 
-    /// The exchange has no timer: nodes evict only while they write, and writes cause turns.
+    /// The minimum interval between reports. The exchange has no timer: nodes evict only while they write, and writes
+    /// cause turns.
     private static var intervalMilliseconds: Int64 { 100 }
     private static var roundSecondsMax: Int { 60 }
     private static var messageBytesMax: Int { 32 << 10 }
@@ -87,7 +88,8 @@ final class ReadExchange<Locking: PartitionLocking>: PeerProtocol {
         hasNewHolder = false
     }
 
-    /// Under LRU the peers' view of a key must stay much warmer than the keys that are being evicted.
+    /// The wanted length of a report round. Under LRU, a key that is read here must look much more recently used to the
+    /// peers than the keys that they evict.
     private func wantedRoundSeconds() -> Int {
         var chooser = EvictionChooser()
         guard !node.memory.evictionPolicy.countsFrequency,

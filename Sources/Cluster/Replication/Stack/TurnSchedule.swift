@@ -10,7 +10,7 @@ struct TurnSchedule {
     /// The protocols that poll for the effects of frames are delayed by this much, and by twice as much at most.
     private static let pollMilliseconds: Int64 = 20
 
-    /// Whether the turn need only move the stream on. `traffic` changes with every frame or published message.
+    /// Whether this turn only has to send and merge frames. `traffic` changes with every frame or published message.
     mutating func isStreamTurn(traffic: UInt64, durablePosition: UInt64?, _ now: Moment) -> Bool {
         let isSynced = exchange(&self.durablePosition, with: durablePosition) != durablePosition
         return exchange(&self.traffic, with: traffic) != traffic && !isSynced

@@ -75,7 +75,8 @@ public struct ConversionCoordinator {
         // A joiner may accept writes before the owner has heard of it, but its sponsor's report names it.
         let reported = faults.contains(.ignoresJoiners) ? [] : members.values.flatMap(\.report.members)
         let needed = Set(knownMembers + reported).sorted()
-        // The other members report that they are done without having copied anything.
+        // Abort if a copier has left, because the other members would report that they are done without having copied
+        // its partitions.
         if let former = state.copiers.first(where: { !needed.contains($0) }), !faults.contains(.forgetsCopiers) {
             return abort(&state, because: "node \(former), which copies keys, is no longer a member; try again")
         }
@@ -103,7 +104,8 @@ public struct ConversionCoordinator {
         }
     }
 
-    /// The owner's node comes first, because its batches cross no link.
+    /// Assigns each partition to the first of `nodes` that holds it. The owner's node comes first, because its batches
+    /// cross no link.
     private mutating func assignCopiers(_ state: inout ConversionState, among nodes: [UInt8]) {
         state.copiers = (0..<Slots.partitionCount).compactMap { partition in
             nodes.first { members[$0]?.report.held.contains(partition) == true }

@@ -67,7 +67,7 @@ public struct ConversionKeeper {
             guard entry.isReturned else { continue }
             let since = returned[entry.id] ?? now
             returnedMilliseconds[entry.id] = since
-            // A request that is under way needs the log to learn whether it has run.
+            // Delay the drop, because a request that is under way needs the keyspace's log to learn whether it has run.
             guard mayWrite, now - since > max(2 * node.cluster.keyspaces.timeoutMilliseconds, 10_000) else { continue }
             edits.append(.setCatalogFields([(KeyspaceCatalog.Field.dropped.name(of: entry.id), [])]))
         }

@@ -33,7 +33,8 @@ public struct ConversionState: Equatable, Sendable {
     public init() {}
 
     public var isUnderWay: Bool { phase == .copying || phase == .frozen }
-    /// Otherwise the CRDT keys count.
+    /// Whether the keyspace has the authoritative copy of its keys. Otherwise the CRDT keys under its prefix are
+    /// authoritative.
     public var holdsKeys: Bool { phase == .serving || isUnderWay && attempt > 0 }
     var holdsClients: Bool { phase == .frozen || phase == .copying && attempt == 0 }
 
@@ -57,7 +58,8 @@ public struct ConversionState: Equatable, Sendable {
     }
 }
 
-/// A member repeats its report until the attempt has ended, so a new owner needs nothing but the log.
+/// A member's report on a conversion. The member repeats it until the attempt has ended, so a new owner needs nothing
+/// but the log.
 public struct ConversionReport {
     public enum Stage: UInt8, Comparable {
         /// This process has had no answer yet.
@@ -73,12 +75,13 @@ public struct ConversionReport {
 
     public var order: ConversionOrder
     public var stage = Stage.new
-    /// Asks for an abort, unless it is empty.
+    /// The reason for which the member asks for an abort; empty if it does not.
     public var failure = ""
-    /// The members that it knows. They have to report too.
+    /// The members that the sender knows. They have to report too.
     public var members: [UInt8] = []
     public var held = PartitionSet()
-    /// Those of each partition when the member froze, or before a release when it began. Otherwise empty.
+    /// The version vector of each partition when the member froze or, in a release, when it began. Empty in other
+    /// reports.
     public var versions: [VersionVector] = []
     /// The next keys of an adoption.
     public var batch = CopyBatch()

@@ -9,7 +9,7 @@ public struct CopyBatch: Sendable {
     public var copies: [KeyCopy] = []
     /// The target's clock has to pass the source's, because the names of list elements contain stamps.
     public var tick: UInt64 = 0
-    /// With this batch, the target has all that was written before it was read.
+    /// With this batch, the target has every write that was made before the batch was read.
     public var isDrained = false
     /// Why the feed cannot continue; otherwise empty.
     public var failure = ""

@@ -52,7 +52,8 @@ final class OwnerTransfers {
         }
     }
 
-    /// Any committed state is good enough for a member that takes part already, because no later attempt begins without it.
+    /// Answers a call. A member that already takes part in the conversion needs no quorum round: any committed state is
+    /// good enough for it, because no later attempt begins without that member.
     func handle(_ queued: QueuedRequest, _ runner: RequestExecutor) -> (outcome: Outcome, needsRound: Bool) {
         queued.request.body.withView { body in
             var reader = ByteReader(body)

@@ -1,7 +1,8 @@
 /// A member's part in one step of a switch-over, for ADOPT, RELEASE, the switch from Redis and the way back alike.
 ///
-/// A member first has its clients where the step wants them, and the writes of the step's barrier. Then it reads its
-/// versions and syncs. It reports them after the sync, so that a crash cannot lose the reported writes.
+/// A member first waits until its clients are held or redirected as the step requires, and until it has the writes of
+/// the step's barrier. Then it reads its version vectors and syncs its log. It reports them after the sync, so that a
+/// crash cannot lose the reported writes.
 import A2Base
 import A2PeerWire
 
@@ -24,7 +25,7 @@ public struct Pledge {
 
     public init(awaitsDisk: Bool) { self.awaitsDisk = awaitsDisk }
 
-    /// `isPrepared` is not asked again once it has held.
+    /// The member's next action. `isPrepared` is not called again once it has returned true.
     public func next(isPrepared: () -> Bool, isDurable: (_ position: UInt64) -> Bool) -> Action {
         switch stage {
         case .preparing: isPrepared() ? .sync : .wait

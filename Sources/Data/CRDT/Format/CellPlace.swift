@@ -81,7 +81,7 @@ private let sameKey: UInt8 = 31
 private let wideTagMin: UInt8 = 6
 
 extension CellPlace {
-    /// The first byte of a place in the hash of the preceding one.
+    /// The first byte of an encoded place that is a field of the same hash as the preceding place.
     @inline(__always)
     public static var sameHashHead: UInt8 { sameKey | ValueType.hash.headBits }
 }

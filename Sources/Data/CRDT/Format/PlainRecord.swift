@@ -72,7 +72,7 @@ public struct PlainRecord {
         return true
     }
 
-    /// Returns false where the record has no room for it.
+    /// Records the removal of a lifetime mark. Returns false unless it is the first removal and removes only an EXPIRE.
     public mutating func remove(_ removal: MarkRemoval) -> Bool {
         guard replacedExpire.isZero, removal.roles == .expire else { return false }
         replacedExpire = removal.dot

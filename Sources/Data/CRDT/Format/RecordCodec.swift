@@ -38,7 +38,7 @@ public enum RecordCodec {
         static let lifetime = Flags(rawValue: 16)
         static let patches = Flags(rawValue: 32)
         static let extra = Flags(rawValue: 64)
-        /// With other flags, the same bit marks a claim; see `RecordSummary`.
+        /// Together with other flags, this bit means instead that the author has claimed the cell; see `RecordSummary`.
         static let database = Flags(rawValue: 128)
     }
 

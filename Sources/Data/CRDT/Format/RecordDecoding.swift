@@ -25,7 +25,8 @@ extension RecordCodec {
         return .key(names.key(of: place), delta)
     }
 
-    /// Nil for any other record, which leaves the reader unusable.
+    /// Decodes a record that only adds patches or an increment. Any other record gives nil and leaves the reader
+    /// unusable.
     public static func decodeAddition(_ reader: inout ByteReader) -> (place: CellPlace, addition: Addition)? {
         let flags = Flags(rawValue: reader.byte())
         guard flags == .patches || flags == .increment else { return nil }

@@ -1,4 +1,4 @@
-/// As much of a record as the detection of conflicts needs. A mark has no effect on the merge.
+/// The parts of a record that conflict detection needs. A record's claim mark (`isMarked`) has no effect on the merge.
 import A2Base
 
 public struct RecordSummary {

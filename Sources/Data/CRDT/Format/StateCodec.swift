@@ -125,7 +125,7 @@ extension Cell {
             else { return false }
             resets.append(Reset(dot: dot, sum: sum))
         }
-        // Only live runs are kept.
+        // A valid state has only live runs: each must end after its replica's reset.
         return runs.allSatisfy { run in reset(of: run.last.replica).map { run.last > $0.dot } ?? true }
     }
 

@@ -20,14 +20,15 @@ public enum Addition {
 
 // The readers are `mutating`, because the compiler would otherwise copy a state that is stored in an object.
 extension KeyState {
-    /// The key exists at all times, and has either patches or increments on at most one base. An addition keeps it so.
+    /// Whether the fast path applies: the key never expires, and has either patches or increments on at most one base.
+    /// Merging an addition keeps this true.
     public var takesAdditions: Bool {
         cell.patches.isEmpty == cell.hasIncrements && cell.bases.count < 2 && cell.resets.isEmpty && cell.epoch.isZero
             && cell.bases.allSatisfy { $0.deadline == nil && !$0.isMarked } && !lifetime.hasDeadlines
             && cell.patches.first?.needsBase != true && lifetime.nextHorizon(of: winningSet, at: .max - 1) == nil
     }
 
-    /// The state must take additions. Nil if the operation needs the general rules.
+    /// The addition that performs `operation`; nil if it needs the general rules. Requires `takesAdditions`.
     public mutating func addition(of operation: KeyOperation, by author: Delta.Author) -> Addition? {
         let addition: Addition
         switch operation {
@@ -46,8 +47,9 @@ extension KeyState {
         return addition
     }
 
-    /// The state must take additions, and no clear may be pending. `shown` is as for `mergeInPlace`. Returns the growth
-    /// of the footprint; nil, with nothing changed, if the record needs the general rules.
+    /// Requires `takesAdditions`, and that no clear is pending. `shown` is the cached visible value, as in
+    /// `mergeInPlace`. Returns the growth of the footprint; nil, with nothing changed, if the record needs the general
+    /// rules.
     public mutating func merge(_ addition: Addition, stamp: Stamp, shown: inout [UInt8]?) -> Int? {
         let settled = cell.bases.isEmpty || !cell.bases[0].isSettled ? nil : cell.bases[0].dot
         guard stamp > (settled ?? .zero) else { return nil }

@@ -14,7 +14,7 @@ public struct Contender: Sendable {
     }
 
     fileprivate var rank: (Stamp, UInt8) {
-        // An INCR in a region that has not yet received a quota must not override it.
+        // A live quota always wins, so that an INCR in a region that has not yet received the quota cannot override it.
         (type.rules.limitsWrites && !isExpired ? .distantFuture : written, type.rawValue)
     }
 }

@@ -51,7 +51,7 @@ public struct Deferred: Sendable {
 public struct PendingClears: Sendable {
     private struct Clear {
         var context: FrameContext
-        /// The stamp that its key is queued under; zero until the first purge.
+        /// The missing stamp under which this clear's key is queued; zero until the first purge.
         var awaited = Stamp.zero
     }
 

@@ -46,7 +46,7 @@ extension Delta {
         public var foldedUpTo: Stamp
         /// The frame's dependencies, set if the key may hold writes that they do not cover.
         public var dependencies: VersionVector?
-        /// A clear of a HyperLogLog begins no epoch.
+        /// If true, a clear of a HyperLogLog begins no epoch.
         public var keepsEpoch = false
         /// The expiry horizon of the collection that contains the cell.
         public var horizon: Int64 = 0

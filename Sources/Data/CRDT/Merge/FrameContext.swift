@@ -92,7 +92,7 @@ public struct Faults: OptionSet, Sendable {
     public static let keepsHiddenParts = Faults(rawValue: 1 << 63)
     public static let keepsOrphanMarks = Faults(rawValue: 1 << 18)
     public static let settlesBirthsEarly = Faults(rawValue: 1 << 47)
-    /// Only the general form of a state can disable these.
+    /// The faults that disable rules of `LifetimeRules`. They take effect only on `KeyState`, not on the compact forms.
     public static let lifetimeRules = Faults(rawValue: 0xFF << 56 | 1 << 47 | 1 << 18)
 
     // Bits 32 to 39 affect the packing of patches.
@@ -149,7 +149,7 @@ public struct Faults: OptionSet, Sendable {
     public static let forgetsSeenAhead = Faults(rawValue: 65536)
     /// Not a fault: plain records also take the general path.
     public static let composesAll = Faults(rawValue: 131072)
-    /// A write to one of two types under a key leaves the other there.
+    /// A write to a key that holds two types does not remove the other type.
     public static let keepsOtherTypes = Faults(rawValue: 1 << 19)
     /// Reclaims values expired by the wall clock before the settle cut has passed their deadline.
     public static let reclaimsByClock = Faults(rawValue: 1 << 20)

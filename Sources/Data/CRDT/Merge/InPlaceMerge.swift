@@ -38,7 +38,8 @@ extension KeyState {
 }
 
 extension Cell {
-    /// A reconnecting member sends patches that precede thousands of others. One recomputation serves many of them.
+    /// The most later patches that are reapplied in place; beyond it, the value is recomputed. A reconnecting member
+    /// sends patches that precede thousands of others, and one recomputation serves many of them.
     private static let repeatedPatchesMax = 1024
 
     /// Adds one patch to a value that includes all the others. A peer's patch usually precedes a few local ones, which

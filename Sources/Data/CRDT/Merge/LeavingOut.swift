@@ -2,7 +2,8 @@
 import A2Base
 
 extension KeyState {
-    /// Each increment states the sum of its whole run, so a later one brings the amount of the one at `stamp` along.
+    /// The state without the amount of the increment at `stamp`. Each increment states the sum of its whole run, so a
+    /// later increment of the run still includes that amount.
     public func leavingOut(_ increment: Delta.Increment, at stamp: Stamp) -> KeyState {
         guard !hasReset(stamp),
             let index = cell.runs.firstIndex(where: { $0.start == (increment.start ?? stamp) && $0.last > stamp })

@@ -38,7 +38,8 @@ extension Cell {
         patches = patches.withoutPacked
     }
 
-    /// Packs for the patches of `author` with stamps above `floor` and up to `ceiling`. They do not change the visible value.
+    /// Builds the packs that combine the patches of `author` with stamps above `floor` and up to `ceiling`. Packing
+    /// does not change the visible value.
     public func packs(of author: Replica, above floor: Stamp, upTo ceiling: Stamp, faults: Faults = []) -> [PatchPack] {
         let runStarts = runs.map(\.start).sorted()
         var nextRun = 0

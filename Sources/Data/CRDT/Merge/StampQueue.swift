@@ -53,7 +53,7 @@ public struct StampQueue<Item: Sendable>: Sendable {
         heaps.firstIndex { covers($0.items[0].stamp) }.map { removeFirst(ofHeap: $0) }
     }
 
-    /// Removes one item that is due and the first of its replica.
+    /// Removes one item that satisfies `isDue`. Only the item with the lowest stamp of each replica is considered.
     public mutating func pop(whereItem isDue: (Item) -> Bool) -> (stamp: Stamp, item: Item)? {
         heaps.firstIndex { isDue($0.items[0].item) }.map { removeFirst(ofHeap: $0) }
     }

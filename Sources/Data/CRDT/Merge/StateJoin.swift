@@ -68,7 +68,8 @@ private struct Sides {
         } else if !join.here.hasPast(of: theirs, upTo: theirsUpTo, join.there)
             || !join.there.hasPast(of: mine, upTo: mineUpTo, join.here)
         {
-            // Treat their settled parts as ordinary stamped parts: a node that has not seen them must not remove them.
+            // One side lacks the other's settled writes. Treat the peer's settled parts as ordinary stamped parts: a
+            // node that has not seen them must not remove them.
             high = mine
             low = theirs.named()
             highContext = join.here

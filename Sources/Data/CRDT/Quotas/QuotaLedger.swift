@@ -17,7 +17,7 @@ import A2Base
 
 public struct QuotaOwner: Equatable, Sendable {
     public let node: UInt8
-    /// Changes when the node loses its record of spent tokens. Always 0 for a rate.
+    /// The owner's incarnation. It changes when the node loses its record of spent tokens. Always 0 for a rate.
     public let life: Int64
 
     public init(_ node: UInt8, life: Int64 = 0) {
@@ -85,7 +85,7 @@ public enum LedgerCell: Equatable, Sendable {
 /// An upper bound on a node's spending. It limits the node after a restart, and shows its usage to other nodes.
 public struct QuotaBooking: Sendable {
     public struct Run: Sendable {
-        /// None of these tokens was spent later.
+        /// The latest time at which any token of this run was spent.
         public var lastUnixMilliseconds: Int64
         public var count: Int64
 
@@ -198,8 +198,9 @@ public struct QuotaLedger: Sendable {
         return nodes.map { Holding(owner: QuotaOwner($0), parts: pool / Int64(nodes.count) + (change(of: $0) ?? 0)) }
     }
 
-    /// Shares of a budget. If regions created it concurrently with different deals, only the nodes in all deals own it:
-    /// a node that has not learned of a new member may have spent its larger share.
+    /// The shares of a budget. A *deal* lists the owners among which its creator divided it. If regions created it
+    /// concurrently, only the nodes in all deals own it: a node that has not learned of a new member may have spent its
+    /// larger share.
     public func holdings(ofBudget limit: Int64) -> [Holding] {
         let amount = max(limit - (soldBefore ?? 0), 0)
         let deals = deals.sorted { $0.map(\.node).lexicographicallyPrecedes($1.map(\.node)) }
@@ -207,7 +208,7 @@ public struct QuotaLedger: Sendable {
             let lives = deals.compactMap { $0.first { $0.node == owner.node }?.life }
             return lives.count == deals.count ? QuotaOwner(owner.node, life: lives.min() ?? 0) : nil
         }
-        // Each deal was made by a standalone node.
+        // The deals have no node in common, as when standalone nodes made them. The first deal then counts.
         if owners.isEmpty { owners = deals.first ?? [] }
         let dealt = owners.enumerated().map { place, owner in
             (owner: heir(of: owner), change: (amount + Int64(owners.count - 1 - place)) / Int64(owners.count))
@@ -220,10 +221,12 @@ public struct QuotaLedger: Sendable {
         return holdings
     }
 
-    /// The owner itself, unless it has passed its place on. Only the present heir changes the cell.
+    /// The owner that now has the share dealt to `owner`: `owner` itself, unless it has passed the share on. Only the
+    /// present heir changes the cell that records this.
     public func heir(of owner: QuotaOwner) -> QuotaOwner { heirs.first { $0.owner == owner }?.heir ?? owner }
 
-    /// A budget without its written-off shares. The share of `spender` always counts, or its spending would not.
+    /// The tokens left in a budget, without its written-off shares. The share of `spender` always counts, or its
+    /// spending would not lower the balance.
     public func balance(of rule: QuotaRule, spender: QuotaOwner? = nil) -> Int64 {
         holdings(ofBudget: rule.limit).reduce(0) { sum, holding in
             let isWrittenOff = !rule.isApproximate && holding.owner != spender && writeOffs.contains(holding.owner)

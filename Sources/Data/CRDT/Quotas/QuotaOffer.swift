@@ -10,7 +10,7 @@ public struct QuotaOffer: Equatable, Sendable {
     /// The sender recently ran short and wants offers.
     public var isShort: Bool
 
-    /// Less is not worth a frame.
+    /// The smallest amount of tokens that is worth the frame that transfers it.
     public static let tokensMin = 0.002
     private static let steps = 4096.0
 

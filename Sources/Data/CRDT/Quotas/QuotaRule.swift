@@ -76,7 +76,8 @@ public struct QuotaRule: Equatable, Sendable {
 
     /// A rate is owned in fractions (parts), so a new limit needs no redistribution. A budget is owned in tokens.
     public static let wholeParts: Int64 = 1 << 40
-    /// Makes up for parts that were rounded down. Over 255 nodes it stays below one token.
+    /// Added before parts are converted to tokens, to make up for shares that were rounded down. Summed over 255 nodes
+    /// it stays below one token.
     private static let slack: Int128 = 1 << 29
 
     public func tokens(inParts parts: Int64) -> Int64 {

@@ -71,7 +71,7 @@ public enum StreamName: UInt8 {
 public struct StreamEntry {
     public let id: StreamID
     public let lane: UInt16
-    /// The count of entries added to the lane, including this one.
+    /// The count of entries added to the lane (one replica's entries), including this one.
     public let number: UInt64
     public let partCount: Int
     private let parts: ByteReader
@@ -130,7 +130,7 @@ extension StreamCellValue {
     }
 }
 
-/// The ledger also keeps an empty stream in existence.
+/// One writer's stream metadata that outlives removed entries. The ledger also keeps an empty stream in existence.
 public struct StreamLedger: StreamCellValue {
     public var top = StreamID.zero
     public var highestDeleted = StreamID.zero

@@ -46,7 +46,8 @@ public struct StreamID: Comparable, Hashable, Sendable, CustomStringConvertible 
     public var description: String { "\(milliseconds)-\(sequence)" }
 }
 
-/// Intervals of ids, per lane. A single set for all lanes would cover entries that other regions have yet to send.
+/// Intervals of ids for each lane, that is, for each replica's entries. A single set for all lanes would cover entries
+/// that other regions have yet to send.
 public struct StreamSpans: Equatable, Sendable {
     public struct Span: Equatable, Sendable {
         public let lane: UInt16

@@ -21,7 +21,7 @@ public struct CellBase: Equatable, Sendable {
     public var yields = false
     public var scoreMark: ScoreMark?
 
-    /// The compact forms have no room for a mark.
+    /// Whether the base has the undo flag or a score mark. The compact forms have no room for either.
     public var isMarked: Bool { yields || scoreMark != nil }
 
     public init(dot: Stamp, value: [UInt8], deadline: Int64? = nil, isSettled: Bool = false) {
@@ -47,7 +47,8 @@ public struct Run: Equatable, Sendable {
     }
 }
 
-/// Removes all increments of the dot's replica up to it: whole runs, and `sum` of the one running then.
+/// Removes all increments of the dot's replica up to `dot`: earlier runs entirely, and `sum` from the run that contains
+/// `dot`.
 public struct Reset: Equatable, Sendable {
     public var dot: Stamp
     public var sum: Amount

@@ -4,7 +4,7 @@
 import A2Base
 
 public struct CompactLifetime: LifetimeRules {
-    /// A birth, an EXPIRE and a kept deadline for each of six regions.
+    /// Enough marks for one birth, one EXPIRE, and six regions' kept deadlines.
     public static let countMax = 8
 
     public private(set) var count = 0

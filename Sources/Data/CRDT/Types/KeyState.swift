@@ -4,8 +4,8 @@
 import A2Base
 
 public struct KeyState: Equatable, Sendable {
-    /// At least the stamp of the last record applied to the key. A node that has applied everything up to it is
-    /// current.
+    /// At least the stamp of the last record applied to the key. A node that has applied all writes up to this stamp
+    /// has the key's current state.
     public internal(set) var modified: Stamp
     public internal(set) var cell = Cell()
     public internal(set) var lifetime = Lifetime()
@@ -34,8 +34,8 @@ public struct KeyState: Equatable, Sendable {
         return (value: base.value, dot: base.dot, deadline: base.deadline)
     }
 
-    /// Whether the state has only unsettled values of concurrent SETs, with no deadline or mark. Nothing of it settles before all
-    /// of it does, and a SET that has observed the values leaves nothing.
+    /// Whether the state has only unsettled values of concurrent SETs, with no deadline or mark. Such a state settles
+    /// all at once or not at all, and a SET that has observed the values replaces it entirely.
     public var hasOnlyPlainValues: Bool {
         cell.bases.count > 1 && cell.patches.isEmpty && !cell.hasIncrements && cell.resets.isEmpty
             && cell.epoch.isZero && lifetime.isBlank

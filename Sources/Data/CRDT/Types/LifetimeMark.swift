@@ -66,7 +66,7 @@ public struct LifetimeMark: Equatable, Sendable {
 public struct LifetimeChange: Equatable, Sendable {
     public var flags: LifetimeMark.Flags
     public var deadline: Int64
-    /// Zero where it is the frame's cut, or the frame itself.
+    /// See `LifetimeMark.life`. Zero if it equals the frame's cut or the frame's own stamp.
     public var life = Stamp.zero
 
     public init(flags: LifetimeMark.Flags = [], deadline: Int64 = Lifetime.never) {

@@ -64,7 +64,8 @@ extension LifetimeRules {
         }
     }
 
-    /// Rules 2 and 3 for the births before `limit`. Nil if no mark applies; `Lifetime.never` after a PERSIST.
+    /// The deadline that rules 2 and 3 in this file's header give for the births before `limit`. Nil if no mark
+    /// applies; `Lifetime.never` after a PERSIST.
     private func end(before limit: Stamp, _ set: WinningSet?) -> Int64? {
         var firstBirth = Stamp.distantFuture
         var lastBirth = Stamp.zero
@@ -120,7 +121,8 @@ extension LifetimeRules {
         return max(latest, set.dot.unixMilliseconds)
     }
 
-    /// Rule 4, for the earliest birth to which it applies.
+    /// The end of a life that had expired before a later birth (rule 4), for the earliest such birth; nil if there is
+    /// none.
     private func endOfEarlierLife(_ set: WinningSet?) -> Int64? {
         if count == 0 || faults.contains(.revivesEndedLives) { return nil }
         // Fast path: usually every deadline is later than every birth.

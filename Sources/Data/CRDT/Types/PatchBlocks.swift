@@ -1,7 +1,7 @@
 /// A list of patches in blocks, so that an insert moves only the patches of its own block.
 ///
-/// A peer's patch precedes all that were written while it was under way. In one array, each would move thousands on a
-/// busy key. A short list is one array and nothing else.
+/// A peer's patch sorts before all patches that were written while it was in flight. In a single array, inserting it
+/// would move thousands of them on a busy key. A short list is one array without blocks.
 import A2Base
 
 public struct PatchBlocks: RandomAccessCollection, MutableCollection, Equatable, Sendable {

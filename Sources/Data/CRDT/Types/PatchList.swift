@@ -1,10 +1,10 @@
 /// A cell's patches, in stamp order. None settles while a member is unreachable, so an insert must not scan them all.
 import A2Base
 
-/// The latest patches of a cell, as far as they are known to give the same value in any order.
+/// Tracks the latest patches of a cell that are known to commute, that is, to give the same value in any order.
 ///
-/// A peer's patch precedes all that were written while it was under way, which are thousands on a busy key. This lets a
-/// merge skip them. It is derived from the patches, and so takes no part in equality.
+/// A peer's patch sorts before all patches that were written while it was in flight, thousands on a busy key. If they
+/// commute, a merge can skip them. This state is derived from the patches, and so takes no part in equality.
 struct CommutingPatches: Equatable, Sendable {
     /// The patches from this stamp on commute with each other.
     var first = Stamp.distantFuture
@@ -16,8 +16,8 @@ extension Cell {
     mutating func insert(_ patch: Patch) {
         let index = patches.position(from: patch.stamp)
         let commutes = commutesWithLater(patch, at: index)
-        // A snapshot or a peer's state may have delivered the patch, possibly inside a pack, ahead of its frame. No pack
-        // commutes.
+        // A snapshot or a peer's state may have delivered the patch, possibly inside a pack, ahead of its frame. A pack
+        // never commutes, so if the later patches commute, only the one at `index` can be a duplicate.
         let next = (index..<(commutes ? min(index + 1, patches.count) : patches.count)).first {
             countVisit()
             return patches[$0].stamp.replica == patch.stamp.replica
@@ -36,7 +36,8 @@ extension Cell {
         }
     }
 
-    /// Whether the patch commutes with all from `index` on. Each is examined only once, until the list is rewritten.
+    /// Whether the patch commutes with all patches from `index` on. The result is cached in `commuting`, so each patch
+    /// is examined only once until the list is rewritten.
     private mutating func commutesWithLater(_ patch: Patch, at index: Int) -> Bool {
         guard let kind = patch.commutingKind, patches.isEmpty || patches[patches.count - 1].commutingKind == kind else {
             return false

@@ -147,7 +147,7 @@ extension Cell {
     /// Increments and patches apply in stamp order. Folds them into the value up to the last patch that no unsettled
     /// run precedes, and folds the later runs into one sum.
     private mutating func settleInOrder(_ cut: Stamp) {
-        // With several bases it is still open which one they apply to.
+        // With several bases, it is not yet decided to which one the increments and patches apply.
         guard bases.count < 2, (bases.first?.dot ?? .zero) <= cut else { return }
         // The patches must not be folded into a base that yielded to them.
         guard bases.isEmpty || winnerIndex() != nil else { return }

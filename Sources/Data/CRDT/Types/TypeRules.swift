@@ -19,7 +19,7 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
     @inline(always)
     public var rules: TypeRules { Self.rows[Int(rawValue)] }
 
-    /// By tag.
+    /// The rules of each type, indexed by its tag.
     @usableFromInline
     static let rows = (0...allCases.reduce(0) { max($0, $1.rawValue) }).map { (ValueType(rawValue: $0) ?? .string).row }
 
@@ -68,8 +68,8 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
 
     public var isOrdered: Bool { rules.order != nil }
 
-    /// Whether a value exists only while its root cell does, to which the other cells are edits. Not a column of the row,
-    /// because every count of elements asks.
+    /// Whether a value exists only while its root cell does; its other cells are edits of the root. This is not a field
+    /// of `TypeRules`, because every count of elements tests it and must stay cheap.
     @inline(always)
     public var hasRootCell: Bool { self == .json }
 

@@ -9,8 +9,8 @@ import Synchronization
 public enum Announcement {
     /// A frame or a peer's state has written the key, or the key has expired.
     case written(database: Int, key: [UInt8])
-    /// The same in more detail, for stored code and while a change feed is open. `type` is set if only one cell
-    /// of a collection has changed: the element, or without one the collection's deadline.
+    /// Like `written`, but with detail for stored code and open change feeds. `type` is set if only one cell of a
+    /// collection has changed: `element`, or the collection's deadline if `element` is nil.
     case changed(database: Int, key: [UInt8], type: ValueType?, element: [UInt8]?)
     /// A FLUSHDB was applied to the partition.
     case flushed(partition: Int)
@@ -76,7 +76,7 @@ public final class Audience: Sendable {
 }
 
 extension Partition {
-    /// The only cost to a write on a node without listeners.
+    /// Whether a write of this key must be announced. This test is all that a write costs on a node without listeners.
     @inline(__always)
     mutating func isListenedTo(_ database: Int, _ key: @autoclosure () -> ByteView, _ context: inout ExecutionContext)
         -> Bool
@@ -109,7 +109,8 @@ extension Partition {
             ofFields ? .hash : .expired, event: ofFields ? "hexpired" : "expired", database: database, key: key)
     }
 
-    /// Call after replacing a collection's table. The sweep also empties expired ones and those another type hides.
+    /// Announces that a collection was cleared; call after replacing its table. If it had expired, as the sweep finds
+    /// it, or has a type conflict, an emptied collection is announced as a removal of that type only.
     mutating func announceClear(of collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext) {
         let hadExpired =
             collection.pointee.writes == .none

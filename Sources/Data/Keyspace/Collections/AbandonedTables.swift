@@ -43,7 +43,8 @@ struct AbandonedTables {
     fileprivate static let entriesFreedAtOnceMax = 512
 
     fileprivate var items: [Item] = []
-    /// An estimate. It counts as free already, or eviction would continue until it is.
+    /// The estimated memory still to be freed. It already counts as free; otherwise eviction would continue until it
+    /// is.
     private(set) var bytes = 0
 
     var isEmpty: Bool { items.isEmpty }

@@ -4,8 +4,8 @@ import A2CRDT
 
 extension Partition {
     /// Visits the cells, including collection elements, from a position to the end of its bucket. Returns the next
-    /// bucket's position, or nil after the last. The entry of a packed or cold cell is lent for the call, but a
-    /// plain string stays a stub. Without `readsCold`, the other cold keys are left out.
+    /// bucket's position, or nil after the last. A packed or cold cell gets a temporary entry that is valid only in
+    /// `body`, but a cold plain string is passed as its stub. Without `readsCold`, the other cold keys are skipped.
     @inline(__always)
     func visitCells(
         _ database: Int, from position: UInt64, readsCold: Bool = true, _ body: (CellPlace, Entry) -> Void
@@ -40,8 +40,8 @@ extension Partition {
         return collection.pointee.storage.find(place.element, collection.pointee.storage.hash(of: place))?.entry
     }
 
-    /// Calls `body` with the entry of any cell, which is lent if the cell is packed or cold. Without `needsText`, a
-    /// plain string stays a stub.
+    /// Calls `body` with the entry of any cell. For a packed or cold cell, the entry is temporary and valid only in
+    /// `body`. Without `needsText`, a cold plain string is passed as its stub.
     mutating func withEntry(at place: CellPlace, needsText: Bool = true, _ body: (Entry?) -> Void) {
         guard place.isInCollection, let collection = findCollection(of: place) else {
             let entry = looseEntry(at: place)
@@ -94,8 +94,8 @@ struct CellCursor: Sendable {
 
     var isInCollection: Bool { !collections.isEmpty }
 
-    /// Visits the cells of one bucket whose keys satisfy `wants`. A stub that `reads` rejects stands for its whole
-    /// value.
+    /// Visits the cells of one bucket whose keys satisfy `wants`. If `reads` rejects a cold key, its value is not read
+    /// from the tier, and the stub is visited instead.
     @inline(__always)
     mutating func step(
         _ partition: UnsafeMutablePointer<Partition>, wants: (Int, Entry) -> Bool = { _, _ in true },
@@ -113,7 +113,7 @@ struct CellCursor: Sendable {
         if next == nil { self.database += 1 }
     }
 
-    /// Visits a key that `wants` has put off.
+    /// Visits a cold key that an earlier step skipped and deferred.
     mutating func step(
         to key: DeferredColdKeys.Key, _ partition: UnsafeMutablePointer<Partition>, reads: (_ stub: Entry) -> Bool,
         _ body: (CellPlace, Entry) -> Void
@@ -121,7 +121,7 @@ struct CellCursor: Sendable {
         key.forEachValue(in: partition) { visit($0, database: Int(key.database), partition, reads: reads, body) }
     }
 
-    /// A large collection is left to the next steps.
+    /// Visits the cells of one key. A large collection is only queued, for the following steps.
     @inline(__always)
     private mutating func visit(
         _ entry: Entry, database: Int, _ partition: UnsafeMutablePointer<Partition>, reads: (_ stub: Entry) -> Bool,
@@ -165,7 +165,8 @@ public struct CellPosition: Sendable {
 }
 
 extension UnsafeMutablePointer<Collection> {
-    /// Visits all cells, visible or not, and lends an entry for each packed one. Those of a small hash are in their order.
+    /// Visits all cells, visible or not, with a temporary entry for each packed one. A small hash's fields come in
+    /// order.
     @inline(never)
     func forEachCell(_ body: (CellPlace, Entry) -> Void) {
         guard pointee.storage.packed.layout == .sequence else {
@@ -177,7 +178,8 @@ extension UnsafeMutablePointer<Collection> {
         forEachLooseCell { body($0, $1.entry) }
     }
 
-    /// The same for some cells. Returns the position of the next ones, or nil after the last.
+    /// Like `forEachCell`, but visits only some cells, from `position` on. Returns the next position, or nil after the
+    /// last.
     func visitCells(from position: CellPosition, _ ownedBytes: inout Int, _ body: (CellPlace, Entry) -> Void)
         -> CellPosition?
     {

@@ -38,8 +38,9 @@ extension UnsafeMutablePointer<Collection> {
         pointee.clearIndex = nil
     }
 
-    /// The index has only loose cells. Those that were packed since the last clear join it, unless they are so many that
-    /// their writes have amortized another scan.
+    /// Adds the cells that were packed since the last clear to the index, by unpacking them: it holds only loose cells.
+    /// If they outnumber the loose cells, the index is dropped instead, because their writes have amortized another
+    /// scan.
     func completeClearIndex(_ partition: inout Partition) {
         guard pointee.clearIndex != nil else { return }
         if pointee.storage.packed.count > pointee.storage.looseCount { return forgetClearIndex() }

@@ -20,13 +20,14 @@ struct Collection: ~Copyable {
     var latest = Stamp.zero
     /// Caches `Entry.earliestStamp`; zero if not computed since the last change.
     var earliest = Stamp.zero
-    /// The deadline of the current frame's EXPIRE, or `Lifetime.never` for a PERSIST; zero for neither.
+    /// The deadline of the current frame's EXPIRE, or `Lifetime.never` for a PERSIST; zero if the frame has neither.
     var draftedDeadline: Int64 = 0
     /// The elements that this horizon hides are flagged as gone; zero for none.
     var flaggedHorizon: Int64 = 0
     /// This node has written to the collection.
     var isWrittenHere = false
-    /// The current frame has added the first element without setting a table aside.
+    /// The current frame has added the first element to the empty collection without clearing it first (see
+    /// `isFlushed`).
     var isRefilled = false
     /// There may be a cell with lifetime marks.
     var mayHaveMarks = false
@@ -38,7 +39,7 @@ struct Collection: ~Copyable {
     var isTouched = false
     /// The kind of client writes to the elements in the current frame.
     var writes = Writes.none
-    /// The draft has set the table aside.
+    /// The draft has cleared the collection, and keeps its former table for a rollback.
     var isFlushed = false
     /// The cells that the draft has written.
     var draftedCells = Chain()
@@ -51,9 +52,10 @@ struct Collection: ~Copyable {
     var hasSurvivedClear = false
     /// Counts the elements that the current frame has added to a list, to make their names unique.
     var elementsNamed: UInt64 = 0
-    /// The bytes of the closed form that the pointer to this has replaced.
+    /// The first eight value bytes of the closed entry. The pointer to this collection overwrites them while it is
+    /// open.
     var closedWord: UInt64 = 0
-    /// Hashes of the loose cells that the current frame may have left plain.
+    /// Hashes of the loose cells that the current frame may have left without history, so that they can be packed.
     var packable: [UInt64] = []
     /// For the loose cells of a list, stream or sorted set, once there is one.
     var order: UnsafeMutablePointer<ElementOrder>?

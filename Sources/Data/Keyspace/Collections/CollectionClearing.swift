@@ -85,7 +85,7 @@ struct CollectionClear {
             partition.abandon(cleared)
             for (entry, hash) in kept { collection.reinsert(entry, hash, &partition) }
         }
-        // A stream is not cleared when it runs empty, and its groups need the step above.
+        // Streams get no index: they are not cleared when they run empty, and their groups need `noteOvertaken` above.
         if kept.count >= cellsMin(&partition), !collection.pointee.type.rules.hasStreamCells {
             collection.keepClearIndex(index)
         }
@@ -130,7 +130,7 @@ extension FrameContext {
     /// Whether a clear in this frame removes a plain value.
     func clears(_ written: Stamp) -> Bool { written < stamp && covers(written) }
 
-    /// Whether the frame's author had seen every write to a value whose latest is at or below this stamp.
+    /// Whether the frame's author had seen every write to a value whose latest write is at or below `latest`.
     func hasSeenAll(upTo latest: Stamp, in partition: inout Partition) -> Bool {
         if latest >= stamp || partition.holdsAhead && partition.causal.showsMore || !partition.faults.isEmpty {
             return false

@@ -100,14 +100,16 @@ public struct CollectionHandle {
         element.stamp ?? key.partition.pointee.draftStamp
     }
 
-    /// Wraps the range of a loop that writes up to one element per step. Two steps may name the same element.
+    /// Returns `steps` for a loop that writes up to one element per step. It opens a draft if there are several steps,
+    /// because two of them may name the same element.
     @inline(__always)
     public func batch(_ steps: Range<Int>) -> Range<Int> {
         if steps.count > 1 { key.openDraft() }
         return steps
     }
 
-    /// A field whose value and deadline may both change.
+    /// The handle of a hash field whose value and deadline may both change. Opens a draft, so that they share one
+    /// record.
     public func expiringField(_ name: ByteView) -> KeyHandle {
         key.openDraft()
         return elementToChange(name)
@@ -178,7 +180,7 @@ public struct CollectionHandle {
     /// Removes an element that a read has just returned.
     public func remove(_ element: CollectionElement) { _ = remove(detached(element.name)) }
 
-    /// A write frees or moves the bytes that hold a name. The copy lasts until the next one.
+    /// Copies a name into scratch memory, because a write frees or moves its bytes. The copy lasts until the next call.
     func detached(_ name: ByteView) -> ByteView {
         key.context.pointee.elementText.removeAll()
         key.context.pointee.elementText.append(name)

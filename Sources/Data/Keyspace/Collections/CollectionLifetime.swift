@@ -117,7 +117,7 @@ struct CollectionLifetime {
     func flagExpiredElements() {
         let now = context.pointee.nowMilliseconds
         var horizon = collection.horizon(at: now)
-        // Then `isExpired` hides the whole collection.
+        // If the horizon is past the latest write, no element needs a flag: `isExpired` hides the whole collection.
         if horizon > collection.pointee.latest.unixMilliseconds, collection.pointee.draftedCells.isEmpty { horizon = 0 }
         if horizon == collection.pointee.flaggedHorizon || collection.pointee.isFlushed { return }
         collection.flagElements(before: horizon, &partition.pointee)

@@ -90,14 +90,15 @@ struct CollectionStorage: ~Copyable {
         packed.named.prefetchBucket(hash)
     }
 
-    /// The bucket should be in the cache by now.
+    /// Prefetches the cell with this hash. Its bucket should have been prefetched earlier.
     @inline(__always)
     func prefetchCell(_ hash: UInt64) {
         if table.count > 0 { table.prefetchEntry(hash, secondLineOffset: 48) }
         packed.named.prefetchBlock(hash)
     }
 
-    /// Returns the new entries, which the caller takes into the collection's indexes.
+    /// Unpacks the cells whose stamps match. Returns their new entries, which the caller adds to the collection's
+    /// indexes.
     mutating func unpackAll(where matches: (Stamp) -> Bool, _ partition: inout Partition) -> [Entry] {
         var entries: [Entry] = []
         let before = packed.footprintBytes + table.bucketBytes
@@ -176,7 +177,7 @@ extension UnsafeMutablePointer<Collection> {
     @inline(__always)
     var looseCells: UnsafeMutablePointer<Table> { UnsafeMutableRawPointer(self).assumingMemoryBound(to: Table.self) }
 
-    /// The collection has no cell of that name.
+    /// The collection must not have a cell of that name yet.
     func insert(_ entry: Entry, _ hash: UInt64, _ partition: inout Partition) {
         partition.hang(entry, looseCells, hash)
     }

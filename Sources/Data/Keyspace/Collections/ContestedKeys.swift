@@ -12,7 +12,7 @@ import A2Base
 import A2CRDT
 
 extension CollectionList {
-    /// Once a minute, queues the cells that a contest keeps unsettled again, since the contest may have ended.
+    /// Once a minute, requeues for settling the cells that a type conflict has kept unsettled, since it may have ended.
     mutating func retryContestedCells(at settleCut: Stamp, in unsettled: inout WaitingKeys) {
         guard !contestedCells.isEmpty, settleCut > unsettled.cut,
             settleCut.unixMilliseconds > contestedCells.cut.unixMilliseconds + 60_000
@@ -119,7 +119,7 @@ extension KeyHandle {
 }
 
 extension Entry {
-    /// For a key's entry.
+    /// The type of the key's value. Valid only for the entry of a key, not of an element.
     var valueType: ValueType {
         kind != .collection ? .string : isClosed ? ClosedCollection(owner: self).type : collection.pointee.type
     }

@@ -16,7 +16,7 @@ struct ElementOrder: ~Copyable {
     /// For a hash: fields with a deadline up to this time are hidden.
     var hiddenUpToMilliseconds = Int64.min
     var survivors = SurvivingFields()
-    /// For a document.
+    /// Cached lookup tables for the cells of a JSON document; unused for other types.
     var lookups = CellLookups()
     var footprintBytes: Int { MemoryLayout<ElementOrder>.stride + tree.footprintBytes + lookups.footprintBytes }
 
@@ -151,7 +151,7 @@ extension UnsafeMutablePointer<Collection> {
             case .position, .name: ListName.rank(entry.key)
             case .streamID: StreamName.rank(entry.key)
             case .score: entry.score.orderedBits
-            // Expiring fields.
+            // A hash has no order of its own; its expiring fields are ordered by deadline.
             case nil: UInt64(clamping: entry.deadlineMilliseconds)
             }
         return OrderedItem(rank: rank, entry: entry)

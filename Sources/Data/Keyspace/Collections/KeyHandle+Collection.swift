@@ -3,7 +3,8 @@ import A2Base
 import A2CRDT
 
 extension KeyHandle {
-    /// Applies to a key, not to an element.
+    /// All values stored under the key's name; a closed collection is opened. Valid only on a key's handle, not an
+    /// element's.
     @inline(__always)
     var values: KeyValues { partition.pointee.openValues(self.database, name, hash) }
 
@@ -69,7 +70,8 @@ extension KeyHandle {
     @inline(__always)
     var isKeptUnsettled: Bool { hasRival || isBehindHorizon }
 
-    /// Whether the collection's expiry horizon lies in the settled range, where folding could move a write across it.
+    /// Whether the settle cut has passed the deadline of this cell's collection. Folding could then move a write across
+    /// the collection's expiry horizon.
     @inline(__always)
     var isBehindHorizon: Bool {
         guard let owner = collection?.pointee.owner, owner.hasDeadline, collection?.pointee.isFlushed == false else {
@@ -95,7 +97,7 @@ extension KeyHandle {
     @inline(never)
     func replaceCollections(_ change: DeadlineChange) -> DeadlineChange {
         var change = change
-        // A hidden string has its own deadline, which no client has seen.
+        // KEEPTTL keeps the visible collection's deadline. A hidden string has its own, which no client has seen.
         if case .keep = change, let shown = shownCollection()?.collection {
             change = shown.deadline.map { .at(milliseconds: $0) } ?? .none
         }
@@ -206,7 +208,7 @@ extension UnsafeMutablePointer<Partition> {
             name: place.key)
     }
 
-    /// Touches the collection of a cell. Creates a missing one.
+    /// The collection that contains the cell, marked as changed by the current frame. A missing one is created.
     @inline(never)
     func collectionToChange(of place: CellPlace, _ context: UnsafeMutablePointer<ExecutionContext>)
         -> UnsafeMutablePointer<Collection>
@@ -218,7 +220,7 @@ extension UnsafeMutablePointer<Partition> {
         return collection
     }
 
-    /// Unpacks the cell.
+    /// The handle of a cell in this collection. A packed cell is unpacked first.
     @inline(never)
     func handle(
         _ place: CellPlace, in collection: UnsafeMutablePointer<Collection>,

@@ -5,7 +5,7 @@
 import A2Base
 import A2CRDT
 
-/// A binary heap. A stamp in it may be too high: the reader checks the first against its cell.
+/// A binary heap of write stamps. A stamp may be too high, so the reader checks the top one against its cell.
 struct LatestWrites {
     typealias Write = (stamp: Stamp, hash: UInt64)
 
@@ -60,7 +60,7 @@ extension UnsafeMutablePointer<Collection> {
         pointee.latestWrites = nil
     }
 
-    /// Expired fields count.
+    /// The stamp of the latest write to any element, including expired fields.
     var latestWrite: Stamp { Swift.max(latestLooseWrite, pointee.storage.packed.latestStamp()) }
 
     private var latestLooseWrite: Stamp {

@@ -14,7 +14,8 @@ public enum ListName {
     private static let end: UInt8 = 2
     private static let behind: UInt8 = 3
     private static let stampBytes = 8
-    /// Below three common steps, names only use the steps of writes.
+    /// `middleStep` is tried only if the neighbours share this many bytes, which is three steps. Otherwise names use
+    /// only steps with the stamps of real writes.
     private static let deepBytes = 30
 
     /// Writes a new name between those of two neighbours, either of which may be missing. `number` increases with each
@@ -60,9 +61,11 @@ public enum ListName {
         compose(into: &name, prefix: .empty, side: behind, stamp: .zero, number: number)
     }
 
-    /// A step that no write has made, halfway between those in which the neighbours first differ. Nil if these are adjacent.
+    /// An artificial step halfway between the first steps in which the neighbours' names differ; nil if those are
+    /// adjacent.
     ///
-    /// Inserts that always fall between the two latest would add a step each. Halving lets a hundred of them share one.
+    /// Inserts that always fall between the two latest elements would each lengthen the name by a step. With halving, a
+    /// hundred of them share one step.
     private static func middleStep(_ left: ByteView, _ right: ByteView, at depth: Int) -> Step? {
         func step(of name: ByteView) -> Step? {
             onlyStep(of: name.slice(depth, next(name, depth) - depth), isEnded: false)
@@ -111,7 +114,8 @@ public enum ListName {
         name.commit(write(Step(toward: side == before ? .left : .right, stamp, number: number), to: name.writable))
     }
 
-    /// The stamp and number are inverted on the side `before`, so that steps sort as these three numbers.
+    /// One component of a list element's name. On the side `before`, the stamp and number are inverted, so that steps
+    /// always sort by (side, stamp, number).
     struct Step {
         let side: UInt8
         let stamp: UInt64

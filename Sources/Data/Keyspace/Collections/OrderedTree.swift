@@ -98,7 +98,7 @@ struct OrderedTree: ~Copyable {
             return nil
         }
         let sibling = makeNode(isLeaf: node.isLeaf, capacity: node.capacity)
-        // Sequential inserts leave full nodes behind.
+        // A split at either end keeps all items together, so that sequential inserts produce full nodes.
         let kept = isLast && index == count ? count : index == 0 ? 0 : count / 2
         a2_memory_copy(
             sibling.elements(as: Element.self), elements + kept, (count - kept) * MemoryLayout<Element>.stride)
@@ -112,7 +112,7 @@ struct OrderedTree: ~Copyable {
         return sibling
     }
 
-    /// The entry's item, if that is the first. A pop then need not compute the rank.
+    /// The tree's first item if it belongs to `entry`, otherwise nil. A pop then need not compute the rank.
     func firstItem(ifOf entry: Entry) -> OrderedItem? {
         guard let first = root?.first else { return nil }
         return first.entry.address == entry.address ? first : nil

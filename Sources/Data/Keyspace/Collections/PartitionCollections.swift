@@ -9,7 +9,7 @@ struct CollectionList {
     var touched: [UnsafeMutablePointer<Collection>] = []
     /// Opened since the last frame ended. Those that stay untouched are closed as they were.
     fileprivate var opened: [UnsafeMutablePointer<Collection>] = []
-    /// One of the two lists may have an element, or a string may be borrowed.
+    /// Whether `touched` or `opened` may be nonempty, or a string may be borrowed from the tier.
     fileprivate(set) var hasPending = false
     var packing = Packing.standard
     var sharing = StampSharing()
@@ -136,17 +136,19 @@ extension Partition {
         if collections.hasPending { updateTouched(stamp, isOwnFrame) }
     }
 
-    /// The same where no frame or state has been applied since the last call, so that borrowed strings are unchanged.
+    /// Like `settleTouched`, but for use when no frame or state has been applied since the last call, so that strings
+    /// borrowed from the tier are unchanged.
     @inline(never)
     mutating func settleAfterReading() {
         if !cold.borrowed.isEmpty { endBorrowingStrings(isUnchanged: true) }
         updateTouched(.zero, false)
     }
 
-    /// Call between two commands of a draft. Once the partition is written, they stay until the commit.
+    /// Releases the values that reads have borrowed from the tier. Call between two commands of a draft. Once the draft
+    /// has written to the partition, this does nothing, and the values stay until the commit.
     public mutating func returnBorrowedValues() {
         guard draftStamp.isZero, collections.hasPending else { return }
-        // A script that has been rolled back reads all its keys twice.
+        // A script that is rolled back and restarted reads all its keys twice, which must not count as a repeated read.
         for index in cold.borrowed.indices { cold.borrowed[index].wasReadBefore = false }
         for collection in collections.opened where collection.pointee.loan == .repeatedRead {
             collection.pointee.loan = .firstRead
@@ -263,7 +265,7 @@ extension UnsafeMutablePointer<Collection> {
         }
         if deadline == old.effectiveDeadline { return }
         let table = partition.changeableTable(pointee.database)
-        // A session's deadline moves with every request.
+        // Update the deadline in place if possible: applications move the deadline of a session key with every request.
         if let deadline, old.hasDeadline {
             old.deadlineMilliseconds = deadline
             partition.noteDeadline(deadline, hash: 0, in: self)

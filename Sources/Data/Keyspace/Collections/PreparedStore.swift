@@ -8,7 +8,7 @@ import A2CIntrinsics
 import A2CRDT
 
 public final class PreparedStore {
-    /// No client has this id.
+    /// The client id under which the source keys are watched. No real client has it.
     private static let watcher = UInt64.max
 
     public static func watch(_ source: KeyHandle) {
@@ -32,7 +32,8 @@ public final class PreparedStore {
     /// The loose cells. All cells receive the frame's stamp when installed.
     private var entries: [Entry] = []
     private var records = ByteBuffer(capacity: 4096)
-    /// The frame's first record, followed by the records read but not yet staged, which refer to it for their key.
+    /// The frame's first record, followed by the records that were read but not yet staged. Their encoding omits the
+    /// key, and relies on the first record for it.
     private var part = ByteBuffer(capacity: 4096)
     private var firstRecordBytes = 0
     /// The source keys are watched, and the command holds their partitions.
@@ -53,7 +54,8 @@ public final class PreparedStore {
         clear.append(to: &part)
     }
 
-    /// Needs the source's partition locked. Returns the next part's position, or nil after the last.
+    /// Reads one part of the source, whose partition must be locked. Returns the next part's position, or nil after the
+    /// last.
     public func read(_ source: CollectionHandle, from start: UInt64, cellsMax: Int) -> UInt64? {
         var position: UInt64? = start
         var left = cellsMax
@@ -76,7 +78,7 @@ public final class PreparedStore {
 
     private static let partBytesMax = 256 << 10
 
-    /// Needs the destination's partition locked.
+    /// Adds the cells of the current part to the staged collection. The destination's partition must be locked.
     public func stagePart(_ context: UnsafeMutablePointer<ExecutionContext>) {
         let staged = staged ?? StagedCollection(type, database: database, in: partition)
         self.staged = staged
@@ -91,7 +93,7 @@ public final class PreparedStore {
         }
     }
 
-    /// Call with no partition locked, because appending may reallocate the records.
+    /// Moves the current part's records to `records`. Call with no partition locked, because that may reallocate them.
     public func keepPart() {
         records.append(part.view.dropFirst(firstRecordBytes))
         let bookmark = part.bookmark
@@ -99,7 +101,8 @@ public final class PreparedStore {
         part.bookmark = bookmark
     }
 
-    /// Needs the destination's partition locked. Call whether or not a command took the cells.
+    /// Frees the staged cells. The destination's partition must be locked. Call whether or not a command took the
+    /// cells.
     public func discard() { staged.take()?.discard() }
 
     // MARK: in the command
@@ -135,7 +138,7 @@ public final class PreparedStore {
         return cellCount
     }
 
-    /// The frame's records so far concern other values, so these may precede them.
+    /// Puts the prepared records at the front of `frame`. That is safe because its records so far concern other values.
     func giveRecords(to frame: inout ByteBuffer) {
         records.append(frame.view)
         records.forgetLastPlace()

@@ -45,7 +45,7 @@ final class StagedCollection {
     /// The packed cells must have been added with the stamp zero.
     func setPackedStamps(to stamp: Stamp) { cells.pointee.storage.packed.setStamps(to: stamp) }
 
-    /// The collection gets these cells, and `discard` frees those that it had.
+    /// Swaps the staged cells with the collection's. A later `discard` frees the collection's former cells.
     func exchangeCells(with collection: UnsafeMutablePointer<Collection>) {
         partition.pointee.touch(collection)
         // The lifetime marks stay.

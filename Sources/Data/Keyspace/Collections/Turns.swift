@@ -9,9 +9,10 @@ public struct Turns: Sendable {
     public var nodes: [UInt8]
     public var own: UInt8
     public var turnMilliseconds: Int64
-    /// Each handover starts with a pause in which the previous holder's pops can arrive.
+    /// Each change of turn starts with a pause of this length, in which the pops of the previous turn's node can
+    /// arrive.
     public var pauseMilliseconds: Int64
-    /// When `nodes` last changed, which is also a handover.
+    /// When `nodes` last changed. Such a change is also followed by a pause.
     public var changedMilliseconds: Int64
 
     /// The node of each replica id that was taken from the pool.
@@ -30,7 +31,8 @@ public struct Turns: Sendable {
         self.changedMilliseconds = changedMilliseconds
     }
 
-    /// `lot` is any number derived from the element that is the same on all nodes.
+    /// Whether this node may deliver the element now. `lot` is any number derived from the element that is the same on
+    /// all nodes.
     public func isOurs(lot: UInt64, writer: UInt8, since milliseconds: Int64, at nowMilliseconds: Int64) -> Bool {
         if 0..<pauseMilliseconds ~= nowMilliseconds - changedMilliseconds { return false }
         let (turn, elapsed) = max(nowMilliseconds - milliseconds, 0)

@@ -1,7 +1,8 @@
-/// The recent writes of a partition whose clients believe that they were the only ones: locks, pops and conditional writes.
+/// Detects conflicts of a partition's recent writes whose clients assume that no other write was concurrent: locks,
+/// pops and conditional writes.
 ///
 /// The executor states an `Intent` before a command runs. The cells under it that the frame then writes or removes are
-/// claimed, and their records are marked. Two concurrent claims of a cell are a conflict.
+/// *claimed*, and their records are marked. Two concurrent claims of a cell are a conflict.
 ///
 /// A released lock or a popped job leaves no cell, so the data cannot show a conflict. But a peer's write that arrives
 /// after a claim and has a lower stamp was concurrent with it. Only the author of the later write sees that, so a
@@ -11,7 +12,7 @@ import A2CRDT
 
 public struct ClaimJournal: ~Copyable {
     public struct Intent: Equatable {
-        /// Each scope includes the removal of cells.
+        /// Which changes of the frame become claims. Removals of cells do so in every scope.
         public enum Scope {
             case removals
             case cells
@@ -47,14 +48,15 @@ public struct ClaimJournal: ~Copyable {
         enum Form {
             case removal
             case write
-            /// The value depends on the one that it replaces, so a rival that claims nothing is lost too.
+            /// The new value depends on the one that it replaces, so even a concurrent write without a claim is a
+            /// conflict.
             case overwrite
             /// An increment has created the key. That claims every write but increments of the same cell.
             case firstIncrement
         }
 
         let cell: CellHashes
-        /// The write that has put a removed cell there.
+        /// For a removal, the stamp of the write that had created the removed cell.
         var dot = Stamp.zero
         let client: UInt64
         let kind: Conflict.Kind
@@ -89,7 +91,7 @@ public struct ClaimJournal: ~Copyable {
     private var start = 0
     private var end = 0
 
-    /// 12 MB for all partitions.
+    /// The most claims that one partition keeps. All partitions together then use 12 MB.
     private static let countMax = 1024
     private static let draftedMax = 128
     /// How far `withdrawGrant` looks back.
@@ -103,14 +105,14 @@ public struct ClaimJournal: ~Copyable {
         nonmutating set { ring[index & (ring.count &- 1)] = newValue }
     }
 
-    /// No rival of a claim at or before the stable cut can still arrive.
+    /// Drops the claims at or before the stable cut, because no concurrent write can still arrive for them.
     mutating func trim(upTo cut: Stamp) {
         while start < end, self[start].stamp <= cut { start += 1 }
         guard start == end, draftedCount == 0, ring.count > 8 else { return }
         exchange(&ring, with: UnsafeMutableBufferPointer(start: nil, count: 0)).deallocate()
     }
 
-    /// A state has brought writes whose frames this node will not examine.
+    /// Call when a state transfer has brought writes: this node will never check their frames for conflicts.
     public mutating func noteStateTransfer() {
         for index in start..<end where self[index].isOpen {
             uncheckedCount += 1
@@ -146,7 +148,7 @@ public struct ClaimJournal: ~Copyable {
         if intents.last != intent { intents.append(intent) }
     }
 
-    /// A later intent prevails, so this one goes first.
+    /// Adds an intent that applies only if no other does. It goes to the front, because later intents prevail.
     fileprivate mutating func addFallback(_ intent: Intent) {
         isDrafting = true
         if intents.count < Self.draftedMax, intents.first != intent { intents.insert(intent, at: 0) }
@@ -160,7 +162,8 @@ public struct ClaimJournal: ~Copyable {
         intents.last { $0.concerns(cell) || cell.element == 0 && !$0.awaitsWrite && $0.keyHash == cell.key }
     }
 
-    /// False if the frame has too many claims. One conflict of a frame is enough for a finding.
+    /// Returns false, and adds nothing, if the frame has too many claims. One conflict per frame is enough to report
+    /// it.
     @discardableResult @inline(__always)
     fileprivate mutating func add(_ claim: Claim) -> Bool {
         guard draftedCount < Self.draftedMax else { return false }
@@ -196,7 +199,7 @@ public struct ClaimJournal: ~Copyable {
         draftedCount = 0
     }
 
-    /// Returns whether the grant has already been counted as a conflict.
+    /// Withdraws the client's claim to have created the key. Returns whether it has already been counted as a conflict.
     fileprivate mutating func withdrawGrant(ofKey hash: UInt64, by client: UInt64) -> Bool {
         if isDrafting { intents.removeAll { $0.keyHash == hash && $0.kind == .granted } }
         for index in (max(start, end - Self.recentCount)..<end).reversed()
@@ -376,7 +379,8 @@ extension KeyHandle {
         partition.pointee.claims.withdrawGrant(ofKey: claimHash, by: client)
     }
 
-    /// Returns false if the frame has no room for more.
+    /// Claims the removal of an element, or of the key for nil, if an intent covers it. Returns false if the frame has
+    /// no room for more claims.
     @discardableResult
     func noteTake(of element: ByteView?, _ form: ClaimJournal.Claim.Form = .removal, dot: Stamp) -> Bool {
         let cell = ClaimJournal.CellHashes(key: claimHash, element: element.map(ClaimJournal.hash(ofElement:)) ?? 0)
@@ -385,7 +389,7 @@ extension KeyHandle {
             .init(cell: cell, dot: dot, client: intent.client, kind: .taken, form: form))
     }
 
-    /// Call before DEL.
+    /// Claims the removal of the key's string or elements, if an intent covers the key. Call before DEL.
     @inline(never)
     func noteTakeOfKey() {
         guard collection == nil, partition.pointee.claims.intent(for: .init(key: claimHash, element: 0)) != nil else {
@@ -406,7 +410,8 @@ extension KeyHandle {
 }
 
 extension CollectionHandle {
-    /// Call before the element is removed. No peer can have one that the current frame has added.
+    /// Claims the element's removal; call before removing it. An element that the current frame has added needs no
+    /// claim, since no peer can have it.
     @discardableResult
     func noteTake(of element: CollectionElement) -> Bool {
         element.stamp.map { key.noteTake(of: element.name, dot: $0) } ?? true

@@ -1,9 +1,9 @@
-/// Two concurrent writes that one Redis would not have allowed both, or of which one has lost.
+/// Two concurrent writes that a single Redis server would not both have allowed, or of which one was lost.
 import A2Base
 import A2CRDT
 
 public final class Conflict: Sendable {
-    /// Where several claims meet one rival, the first of these counts.
+    /// If one peer write conflicts with several claims, the kind that is declared first here is reported.
     public enum Kind: UInt8, CaseIterable, Sendable {
         /// Both nodes found a key absent, and created it.
         case granted
@@ -17,7 +17,7 @@ public final class Conflict: Sendable {
 
     public struct Side: Sendable {
         public let stamp: Stamp
-        /// Its first bytes; nil if it has none, or that is no longer known.
+        /// The first bytes of the written value; nil if the write has no value, or it is no longer known.
         public let value: [UInt8]?
 
         init(_ stamp: Stamp, _ value: ByteView?) {

@@ -15,7 +15,8 @@ struct ConflictSearch {
             else { return }
             guard place.streamName == .progress else { return compare(record, value, at: place) }
             guard record.isMarked else { return }
-            // Deliveries without an acknowledgement: the record stands for the pending cell of the last one in each span.
+            // A read without acknowledgement writes no pending cells, so compare the record with the pending cell of
+            // the last id in each span that it delivered.
             var reader = ByteReader(value)
             for span in GroupProgress(&reader).handedOut.spans {
                 let group = place.element.array.dropFirst().dropLast(2)

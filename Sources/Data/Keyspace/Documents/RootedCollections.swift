@@ -83,7 +83,8 @@ public struct OrderedCells {
 
     public var hashSeed: UInt64 { key.partition.pointee.hashSeed }
 
-    /// What `derive` gives for the bytes at an offset of a loose cell. It is kept until that cell changes.
+    /// The lookup table that `derive` computes for the bytes at an offset of a loose cell, cached until that cell
+    /// changes.
     public func lookup(inCell name: ByteView, at offset: Int, derive: () -> [UInt32]) -> [UInt32] {
         let hash = collection.pointee.storage.hash(of: name)
         guard let order = collection.pointee.order, collection.pointee.storage.find(name, hash)?.entry.isOrdered == true

@@ -70,7 +70,8 @@ extension Partition {
 extension CollectionHandle {
     /// Returns false if some may be left.
     fileprivate func removeStrayEdits(_ find: (CollectionHandle) -> [Int]) -> Bool {
-        // Expiry removes its own part first. And without its latest edit, a document could lose against another type.
+        // Wait while a part has expired, since expiry removes it first. Wait during a type conflict too: without its
+        // latest edit, the document could lose against the other type.
         guard collection.pointee.flaggedHorizon == 0, collection.horizon(at: key.nowMilliseconds) == 0,
             !isContested || !collection.holdsRoot
         else { return false }

@@ -175,7 +175,8 @@ struct Draft: ~Copyable {
     var patches = ChainedBuffer<DraftedPatch>()
     private(set) var patchBytes = ByteBuffer(capacity: 64)
     private var exactSums: [Amount] = []
-    /// By the address of an old entry whose block was patched in place: how to restore it. `saved` is in `patchBytes`.
+    /// Undo information for blocks that were patched in place, by the address of the old entry. `saved` is a range of
+    /// `patchBytes`.
     private var overwritten: [UnsafeMutableRawPointer: [(offset: Int, saved: Range<Int>, formerCount: Int)]] = [:]
     var flushes = ChainedBuffer<DraftedFlush>()
 

@@ -291,7 +291,7 @@ extension DraftedKey {
     private func writeInGeneral(to handle: KeyHandle) {
         if effect.isEmpty { return handle.announce() }
         if handle.compose(handle.context.pointee.draft.operations(of: self), keepsEpoch: keepsEpoch) { return }
-        // The general path cannot increment this number.
+        // The general path cannot increment this number, so write the result as a SET.
         let deadline = entry.effectiveDeadline
         handle.compose([.set(entry.text, deadline.map { .at($0) } ?? .none)])
     }

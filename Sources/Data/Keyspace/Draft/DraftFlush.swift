@@ -42,7 +42,8 @@ extension PartitionDraft {
         return false
     }
 
-    /// DEL of a collection. The record does not clear later writes of the frame, so a new collection begins with this too.
+    /// DEL of a collection. Its record does not clear later writes of the same frame, so a frame that creates a
+    /// collection also begins with this call.
     func flush(_ collection: UnsafeMutablePointer<Collection>) {
         _ = partition.pointee.stampForWrite(&context.pointee)
         context.pointee.drafts = true

@@ -25,8 +25,8 @@
 
         fileprivate let keys: [Key]
         fileprivate let history: History
-        /// Counts entries and the memory that they own, but neither tables, which do not shrink on rollback, nor the
-        /// memory that the cells of collections are found to use, because a rollback need not restore their form.
+        /// The memory of the entries and of what they own. It excludes tables, which do not shrink on rollback, and the
+        /// storage of collection cells, because a rollback need not restore their form.
         fileprivate let entryBytes: Int
         fileprivate let ownedBytes: Int
         fileprivate let owningEntries: Int

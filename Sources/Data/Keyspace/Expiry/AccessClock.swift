@@ -79,14 +79,14 @@ public struct AccessClock: Sendable {
 
     // MARK: Reads on other nodes
 
-    /// The word after a read. Calls `report` if the peers should learn of the read, with the frequency or 0 under LRU. If
-    /// that returns false, a later read tries again.
+    /// The access word after a read. Calls `report`, with the frequency or 0 under LRU, if the peers should learn of
+    /// the read. If `report` returns false, a later read tries again.
     @inline(always)
     func read(_ former: UInt32, _ random: inout SeededRandom, report: (UInt8) -> Bool) -> UInt32 {
         var word = touched(former, &random)
         if !countsFrequency, former & Self.probationFlag == 0 {
             let idleSeconds = idleSeconds(former)
-            // Writes reach the peers too, so they know of any earlier use in this second.
+            // The key was already used in this second. The peers know of that use even if it was a write, by its frame.
             if idleSeconds == 0 { return former }
             if idleSeconds <= round.seconds { word |= former & ~Self.useMask }
         }
@@ -95,7 +95,8 @@ public struct AccessClock: Sendable {
         return word & Self.useMask | UInt32(round.number) << Self.roundShift
     }
 
-    /// The word after a peer's report. The higher frequency stays; a sum would count the same reads again and again.
+    /// The access word after a peer has reported a read. The higher frequency is kept; a sum would count the same reads
+    /// repeatedly.
     func merged(_ former: UInt32, reportedFrequency: UInt8, _ random: inout SeededRandom) -> UInt32 {
         guard countsFrequency, reportedFrequency > 0 else { return touched(former, &random) }
         guard reportedFrequency >= decayedFrequency(former) else { return former }

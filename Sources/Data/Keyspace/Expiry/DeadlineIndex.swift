@@ -58,7 +58,7 @@ struct DeadlineIndex: ~Copyable {
         }
     }
 
-    /// The parts of a range inherit its bound.
+    /// Adapts the number of ranges to the number of keys. When a range is split, its parts inherit its bound.
     mutating func resize(keyCount: Int) {
         let bits = min(Int.bitWidth - (keyCount / Self.keysPerRangeMax).leadingZeroBitCount, Self.rangeBitsMax)
         guard bits > rangeBits || bits < rangeBits - 1 || bits == 0 && rangeBits > 0 else { return }

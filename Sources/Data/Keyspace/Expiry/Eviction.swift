@@ -42,7 +42,7 @@ public struct VolatileCount {
     private var database = 0
     private var position: UInt64 = 0
     private var keyBytes = 0
-    /// The keys that an index covers, and those of them that have a TTL.
+    /// The number of keys that a search index covers; `indexedVolatileCount` counts those of them that have a TTL.
     private var indexedCount = 0
     private var indexedVolatileCount = 0
 

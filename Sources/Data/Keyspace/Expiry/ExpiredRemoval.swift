@@ -28,11 +28,12 @@ public final class ExpiredRemoval {
 
     /// A member is assumed to have seen all writes until this long after it was last heard from.
     static let hearingMilliseconds: Int64 = 10_000
-    /// The wait after the deadline. All but the last writer wait twice as long, so usually only one frame is sent.
+    /// How long after a key's deadline its last writer removes it. Other nodes wait twice as long, so usually only one
+    /// frame is sent.
     static let graceMilliseconds: Int64 = 10_000
-    /// Limits how long a peer holds its partition lock.
+    /// The size limit of a removal frame. It bounds how long a peer holds its partition lock to merge the frame.
     static let frameBytesMax = 2048
-    /// Per hash and step of a scan.
+    /// The most fields that one step of a scan selects from one hash.
     static let fieldsMax = 4096
 
     /// Selects from one bucket. Returns the next bucket's position, or nil after the last.
@@ -174,7 +175,7 @@ public final class ExpiredRemoval {
             if partition.tables[database].volatileCount > 0
                 || partition.collections.expiringHashes > 0 && partition.tables[database].count > 0
             {
-                // The index lacks the range that the sweep is in.
+                // During a sweep the deadline index lacks the range being swept, so every position counts as due.
                 let due =
                     partition.sweep.isUnderWay
                     ? position : partition.deadlines.firstDue(from: position, at: now)?.lowerBound

@@ -15,7 +15,7 @@ final class ExpirySweep {
     /// When a slice or a reader last looked at an expired key.
     var lookedMilliseconds = Int64.min
     var hasForgotten = false
-    /// Seen since the sweep began.
+    /// The number of keys visited since the sweep began.
     private var visited = 0
     /// Keys freed, or only flagged as gone because a member may still lack the deadline.
     private var reclaimed = 0
@@ -113,7 +113,7 @@ final class ExpirySweep {
         of range: ClosedRange<UInt64>, _ partition: inout Partition, _ now: Int64, _ context: inout ExecutionContext
     ) {
         if context.audience.isFollowed(database) {
-            // The bucket stays due, for the time when the database is no longer followed.
+            // No key is freed while the database follows a Redis server. Keep the bucket due, for when that has ended.
             partition.deadlines.note(now, hash: position)
             return advance(
                 to: partition.tables[database].visit(position, through: range.upperBound) { _ in }, in: range)

@@ -7,7 +7,8 @@ public struct ReadReports: ~Copyable {
     /// For each read: database, frequency, and the name with its length.
     private var bytes = ByteBuffer()
 
-    /// Between two calls of `take`. Keys that find no room are reported at a later read, so the hottest get through.
+    /// The most bytes collected between two calls of `take`. A key that finds no room is reported at a later read, so
+    /// the hottest keys get through.
     private static var bytesMax: Int { 4096 }
     private static var nameBytesMax: Int { 16 << 10 }
 
@@ -61,7 +62,7 @@ public struct ReadReport {
 }
 
 extension KeyHandle {
-    /// An access that no frame shows to the peers.
+    /// Counts a read as an access, and may queue a report of it for the peers, because a read writes no frame.
     @inline(__always)
     func noteRead(_ entry: Entry) {
         guard context.pointee.access.round.number != 0, collection == nil else { return noteAccess(entry) }

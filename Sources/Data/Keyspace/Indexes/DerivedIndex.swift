@@ -20,7 +20,7 @@ open class DerivedIndex {
 
     /// As in Redis, no other database has indexes.
     public static var database: Int { 0 }
-    /// The header of an array, and its places in the list and the set.
+    /// The overhead of a dirty key: the header of its name's array, and its slots in the list and the set.
     private static var bytesPerDirtyKey: Int { 72 }
 
     public init(fingerprint: UInt32, prefixes: [[UInt8]]) {
@@ -36,7 +36,7 @@ open class DerivedIndex {
         prefixes.contains { $0.count <= key.count && $0.withView { key.slice(0, $0.count) == $0 } }
     }
 
-    /// Returns the number of bytes that this has taken.
+    /// Queues the key for reindexing. Returns the memory that this added, in bytes; 0 if the key was already dirty.
     @discardableResult
     public final func markDirty(_ key: ByteView) -> Int {
         // The cells of one collection are announced one after the other.
@@ -65,10 +65,11 @@ public struct PartitionIndexes {
     private var firstBytes = InlineArray<4, UInt64>(repeating: 0)
     public private(set) var isEmpty = true
     public private(set) var all: [DerivedIndex] = []
-    /// Those of `all`, side by side, because a query searches them in every partition.
+    /// The fingerprints of `all`, stored contiguously, because a query searches them in every partition.
     private var fingerprints: [UInt32] = []
     private(set) var footprintBytes = 0
-    /// Upkeep has nothing to do before this time, while the definitions stay as they were. A write ends the rest.
+    /// Index maintenance has nothing to do before this time, unless the definitions change from this generation. A
+    /// write resets it to nil.
     public var rest: (untilMilliseconds: Int64, generation: UInt64)?
 
     @inline(__always)

@@ -59,7 +59,8 @@ public struct ExecutionContext: ~Copyable {
     /// The name or score of an element that is being written.
     var elementText = ByteBuffer(capacity: 64)
     private let spelled = ByteBuffer(capacity: 2 * PackedCell.scratchBytes)
-    /// For the spelled parts of the packed cell last read by position or at random, and of the one last read by name.
+    /// Scratch memory for decoding a packed cell that is read by position or at random. `namedScratch` is for reads by
+    /// name.
     var placedScratch: UnsafeMutablePointer<UInt8> { spelled.base }
     var namedScratch: UnsafeMutablePointer<UInt8> { spelled.base + PackedCell.scratchBytes }
 

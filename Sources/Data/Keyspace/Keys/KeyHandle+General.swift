@@ -140,7 +140,8 @@ extension KeyHandle {
             return liveEntry().map { $0.entry.valueLength(at: nowMilliseconds) } ?? 0
         }
         if let entry = liveEntry()?.entry, entry.kind == .bytes { entry.isRaw = true }
-        // The write has a grant for the visible copy of a large string, and the next read would have none.
+        // Build the visible copy of a large string now: this write has a memory grant for it, and the next read would
+        // not.
         if let entry = liveEntry()?.entry, entry.kind == .general,
             entry.general.takeUnretainedValue().stateBytes > 1 << 20
         {
@@ -234,7 +235,8 @@ extension KeyState {
         let entry = handle.shape(
             position, kind: .general, valueLength: 8, deadline: state.effectiveDeadline, stamp: state.modified)
         partition.pointee.give(state, to: entry)
-        // A whole-collection clear suffices for all other cells.
+        // Only cells with increments or resets need records of their own; a whole-collection clear suffices for all
+        // others.
         if state.cell.hasIncrements || !state.cell.resets.isEmpty { handle.collection?.pointee.mayHaveHistories = true }
         handle.table.pointee.setGone(entry, !isMarks && !state.exists(at: handle.nowMilliseconds))
         // A settled state does not change until the next write; only a type conflict keeps it in general form.

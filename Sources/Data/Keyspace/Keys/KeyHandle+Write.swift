@@ -251,7 +251,7 @@ extension KeyHandle {
         entry.waits = old.waits
         if old.isGone {
             table.pointee.countGone(old, -1)
-            // A collection may have hidden it.
+            // The old entry may have been flagged as gone because a collection under the same key hid it.
             noteNeighbours()
         }
         partition.pointee.countDeadline(table, hash, from: old.hasDeadline, to: deadline)
@@ -272,7 +272,8 @@ extension KeyHandle {
 
     /// PERSIST. Returns whether there was a deadline.
     public func persist() -> Bool {
-        // The entry of a history has its next deadline, which the surviving writes may have outlived.
+        // Test the visible deadline. An entry with history stores its first deadline, which the surviving writes may
+        // have outlived.
         guard deadlineMilliseconds != nil else { return false }
         changeDeadline(to: nil)
         return true

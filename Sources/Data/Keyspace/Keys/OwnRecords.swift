@@ -94,6 +94,6 @@ extension CompactCounter {
         !self[index].isReset && lastRun(of: self[index].last.replica)?.last == self[index].last
     }
 
-    /// Parts by their last stamp, as the general form lists runs.
+    /// The indices of the parts in the order of their last stamps, which is how the general form lists runs.
     fileprivate var runsInOrder: [Int] { (0..<count).sortedInline { self[$0].last < self[$1].last } }
 }

@@ -5,7 +5,7 @@ import A2Base
 import A2CIntrinsics
 
 public struct Arena: ~Copyable {
-    /// In the heap, because collections keep its address while partitions exchange their arenas.
+    /// The allocator is in the heap, because collections keep its address while partitions exchange their arenas.
     let allocator = UnsafeMutablePointer<SpanAllocator>.allocate(capacity: 1)
     /// Bytes that `allocate` has given out, rounded up to their size classes. Users of `blocks` count their own.
     public private(set) var liveBytes = 0

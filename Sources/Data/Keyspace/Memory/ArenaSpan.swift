@@ -20,7 +20,7 @@ struct ArenaSpan {
     @inline(always) static var bytes: Int { 64 << 10 }
     @inline(always) static var capacityBytes: Int { bytes - firstBlockOffset }
     @inline(always) private static var edgesOffset: Int { 24 }
-    /// One more word of bits, always zero, serves as the neighbour of the last block.
+    /// The edge bitmap has one extra word, always zero, which serves as the neighbour of the last block.
     @inline(always) private static var firstBlockOffset: Int { edgesOffset + bytes / 64 + 8 }
 
     /// A span whose capacity is all taken.
@@ -108,7 +108,8 @@ struct ArenaSpan {
 struct FreeRun {
     let start: UnsafeMutableRawPointer
 
-    /// A shorter run has no room for links. Its bytes are used again once a neighbour is freed.
+    /// The shortest free run that has room for the links of a free list. A shorter run is reused only once a neighbour
+    /// is freed.
     @inline(always) static var linkedBytesMin: Int { 24 }
 
     @inline(always) init(start: UnsafeMutableRawPointer) { self.start = start }
@@ -154,7 +155,7 @@ enum SizeClass {
         return (bytes &+ mask) & ~mask
     }
 
-    /// The largest class that fits into this many bytes. Less than 128.
+    /// The index of the largest size class that fits into this many bytes. The index is less than 128.
     @inline(always)
     static func index(within bytes: Int) -> Int {
         if bytes <= smallBytesMax { return bytes &>> 3 }

@@ -17,7 +17,7 @@ struct Compaction {
 
     private var phase = Phase.resting
     private var walk = BlockWalk()
-    /// The arena when the last pass began. Another pass is futile until that has changed.
+    /// The arena's sizes when the last pass began. Another pass is futile until they have changed.
     private var attempted = (blockBytes: 0, spanBytes: 0)
     private(set) var movedCount = 0
 

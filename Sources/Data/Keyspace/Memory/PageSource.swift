@@ -1,8 +1,8 @@
 /// The source of the arenas' spans and of bucket arrays of 4 KB and up, shared by all partitions of a node.
 ///
 /// The server passes one that carves them out of huge pages; tests and the simulator use the heap. Called only when an
-/// arena or a table changes its size, so closures are cheap enough. It also leads to the store for the values that do
-/// not fit.
+/// arena or a table changes its size, so closures are cheap enough. It also holds the tier's store, for values that do
+/// not fit in memory.
 public final class PageSource: Sendable {
     let allocate: @Sendable (_ bytes: Int) -> UnsafeMutableRawPointer
     let release: @Sendable (_ array: UnsafeMutableRawPointer, _ bytes: Int) -> Void

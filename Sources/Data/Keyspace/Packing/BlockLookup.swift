@@ -7,7 +7,7 @@ import A2CIntrinsics
 struct BlockLookup {
     private struct Item {
         var block: SequenceBlock
-        /// The block's, so that `sumUp` need not load the blocks.
+        /// A copy of the block's cell count, so that `sumUp` need not load the blocks.
         var count: Int
         /// The Fenwick tree's node. It is valid in unused slots too.
         var sum: Int
@@ -21,8 +21,8 @@ struct BlockLookup {
     private(set) var cellCount = 0
     private var blockBytes = 0
 
-    /// A command on the middle of a sequence looks for its cell several times, and each search walks half a block. Nil while
-    /// there are few blocks. It is in the heap because readers set it too.
+    /// Caches the last cell found, because a command on the middle of a sequence looks for its cell several times, and
+    /// each search walks half a block. Nil while there are few blocks. It is in the heap because readers set it too.
     private var bookmark: UnsafeMutablePointer<Bookmark?>?
 
     private struct Bookmark {
@@ -47,7 +47,8 @@ struct BlockLookup {
         return (mark.slot, SequenceBlock.Cursor(head: mark.head, body: body, index: mark.index))
     }
 
-    /// `firstBody` is where the block began when the cursor was made. Ignores the ends of a block, which need no walk.
+    /// Sets the bookmark, unless the cursor is at an end of its block, which needs no walk. `firstBody` is the address
+    /// at which the block began when the cursor was made.
     @inline(__always)
     func mark(_ cursor: SequenceBlock.Cursor, in slot: Int, firstBody: UnsafeMutablePointer<UInt8>? = nil) {
         guard let bookmark, cursor.index > 0, cursor.index < items[slot].count &- 1 else { return }
@@ -58,7 +59,7 @@ struct BlockLookup {
     @inline(__always)
     func forgetMark() { bookmark?.pointee = nil }
 
-    /// Accounts for a change of the block.
+    /// Lets `body` change a block, and updates the byte and cell counts.
     @inline(__always)
     mutating func change(_ slot: Int, _ body: (inout SequenceBlock) -> Void) {
         var block = items[slot].block

@@ -209,7 +209,7 @@ struct SequenceName {
     private(set) var prefix: UInt32 = 0
     private(set) var major: UInt64 = 0
     private(set) var minor: UInt64 = 0
-    /// Those of the cells with which it is compared.
+    /// The name prefixes of the document with whose cells this name is compared.
     private(set) var shared = NamePrefixes()
 
     static var leftPrefix: UInt32 { 0x100 }

@@ -26,10 +26,10 @@ struct CellSequence {
     @inline(__always)
     var footprintBytes: Int { blocks.footprintBytes &+ templates.footprintBytes &+ prefixes.footprintBytes }
 
-    /// For a document. Every other packed cell has a prefix.
+    /// Whether a document's root cell is packed. The root is the only packed cell without a name prefix.
     var hasRoot: Bool { count > prefixes.cellCount }
 
-    /// For a list that has exactly one, and a document without packed edits.
+    /// The only block of a list that has exactly one, or of a document without packed edits; otherwise nil.
     @inline(__always)
     var onlyBlock: SequenceBlock? {
         !isStream && prefixes.isEmpty && blocks.high - blocks.low == 1 ? blocks[blocks.low] : nil
@@ -237,7 +237,8 @@ struct CellSequence {
         end == .left ? blocks[blocks.low].first : blocks[blocks.high - 1].last
     }
 
-    /// The last entry of a stream, if all are in its lane and its head has its number.
+    /// The head of a stream's last entry. Nil unless all entries are in one lane, and the head holds the entry's
+    /// number, as it does with a field template.
     var lastOfOnlyLane: CellHead? {
         guard count > 0, case let last = cursor(at: .right).head, last.shape > 0xFFFF else { return nil }
         return cursor(at: .left).head.prefix == last.prefix ? last : nil
@@ -258,7 +259,8 @@ struct CellSequence {
     @inline(__always)
     mutating func pop(_ end: ListEnd) { remove(cursor(at: end), in: end == .left ? blocks.low : blocks.high - 1) }
 
-    /// Readers of a document search for many names, and each search walks a part of a block.
+    /// A document's blocks hold half as many cells, because its readers search for many names, and each search walks a
+    /// part of a block.
     @inline(__always) private var blockCellsMax: Int { packing.blockCellsMax &>> (isDocument ? 1 : 0) }
 
     /// The lanes of a stream share no block, so that an entry is always added at the end of one.
@@ -312,7 +314,7 @@ struct CellSequence {
         var previous = cursor
         if cursor.index > 0 { previous.move(backwards: true) }
         remove(cursor, in: spot.slot)
-        // A write of the cell often follows.
+        // Bookmark the position, because a write of the same cell often follows.
         if blocks.high - blocks.low == blockCount { blocks.mark(previous, in: spot.slot, firstBody: firstBody) }
     }
 

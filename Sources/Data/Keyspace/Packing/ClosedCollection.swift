@@ -57,7 +57,7 @@ struct ClosedCollection {
         return ((stamp, value), rest.dropFirst(start + length))
     }
 
-    /// Lends each cell as an entry.
+    /// Visits each cell as a temporary entry, which is valid only in `body`.
     func forEachCell(database: Int, _ body: (CellPlace, Entry) -> Void) {
         let bytes = parts.cells
         var place = CellPlace(database: database, key: owner.key, type: type, part: .deadline)
@@ -105,7 +105,7 @@ struct ClosedCollection {
         return collection
     }
 
-    /// `keyEntry` is this collection's own entry, or its stub if this is an image.
+    /// `keyEntry` is this collection's own entry, or the key's stub if this collection is an image read from the tier.
     @inline(never)
     func open(under keyEntry: Entry, database: Int, _ partition: inout Partition) -> UnsafeMutablePointer<Collection> {
         let type = type
@@ -137,7 +137,7 @@ struct ClosedCollection {
         encodeMarks(marks.stamp, marks.markedHead, entryStamp: collection.pointee.owner.stamp, to: &out)
     }
 
-    /// The same after a write, which gives the entry a new stamp. Marks that wait to settle get unused bytes until
+    /// Encodes the head after a write, which gives the entry a new stamp. Marks that wait to settle are padded until
     /// the head has `headBytes`, so that the cells can stay where they are.
     @inline(always)
     func encodeHead(
@@ -175,7 +175,7 @@ struct ClosedCollection {
         owner.freeOwner(&partition)
     }
 
-    /// Lends the lifetime marks as an entry, if there are any.
+    /// Calls `body` with a temporary entry for the lifetime marks, if there are any.
     @inline(__always)
     func withMarks(_ body: (Entry) -> Void) {
         guard let marks = parts.marks else { return }
@@ -236,8 +236,8 @@ extension Entry {
         return collection
     }
 
-    /// For the entry of a collection that is not cold: visits its cells in their order, and lends an entry for each
-    /// packed one.
+    /// Visits the cells of this entry's collection in their order, with a temporary entry for each packed one. The
+    /// collection must not be cold.
     func forEachCell(database: Int, _ body: (CellPlace, Entry) -> Void) {
         if isClosed {
             ClosedCollection(owner: self).forEachCell(database: database, body)

@@ -44,7 +44,7 @@ public struct ClosedHash {
     public var count: Int { cells.count }
 
     public func value(of name: ByteView) -> StringValue {
-        // Only the names of a set need scratch memory.
+        // `cells.bytes` is a dummy for the scratch memory, which only the names of a set need.
         cells.find(name).map { cells.cell(at: $0, cells.bytes).value } ?? .missing
     }
 
@@ -148,7 +148,7 @@ public struct ClosedHash {
             && cells.length &+ bytes &+ added &* Self.cellOverheadBytes <= packing.closedBytesMax
     }
 
-    /// The exact answer for one field.
+    /// Whether the hash stays closed after setting this one field. Unlike `hasRoom`, this uses exact sizes.
     @inline(never)
     private func fits(_ field: (name: ByteView, text: ByteView), _ stamp: Stamp) -> Bool {
         let packing = key.partition.pointee.collections.packing

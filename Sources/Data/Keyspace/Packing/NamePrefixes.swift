@@ -35,9 +35,9 @@ struct NamePrefixes {
     /// Nil while no cell has a prefix. Prefixes are numbered from 1.
     private var table: UnsafeMutablePointer<Table>?
 
-    /// The node and the kind of an edit.
+    /// The shortest shared prefix: the part of an edit's name that gives its JSON node and its kind.
     static var bytesMin: Int { 21 }
-    /// A longer prefix ends at a multiple of this, so that names of similar lengths choose the same.
+    /// The length of a longer prefix is a multiple of this, so that names of similar lengths choose the same prefix.
     private static var stepBytes: Int { 32 }
 
     static func length(in name: ByteView) -> Int {

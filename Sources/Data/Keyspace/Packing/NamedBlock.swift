@@ -79,7 +79,8 @@ struct NamedBlock {
         }
     }
 
-    /// A scan finds each cell from the one before, so its cache misses would not overlap. Most buckets fit these lines.
+    /// Prefetches the first five cache lines, which hold most buckets entirely. A scan finds each cell from the one
+    /// before, so its cache misses would not overlap otherwise.
     @inline(__always)
     func prefetch() {
         for line in 0..<5 { a2_prefetch_read(address + line &* 64) }

@@ -104,7 +104,7 @@ struct NamedBytes {
         return ByteView(start: scratch, count: writeDecimal(integer(at: offset &+ 1, width: code &- 22), to: scratch))
     }
 
-    /// Not for a placeholder.
+    /// The stamp of the cell at `offset`, which must not be a placeholder.
     @inline(__always)
     func stamp(at offset: Int) -> Stamp {
         let selector = Int(bytes[offset] >> 5)
@@ -118,7 +118,7 @@ struct NamedBytes {
         return Stamp(rawValue: milliseconds << 22 | counter << 10 | base & 1023)
     }
 
-    /// Not for a placeholder.
+    /// Decodes the cell at `offset`, which must not be a placeholder.
     @inline(always)
     func cell(at offset: Int, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell {
         var cell = PackedCell(name: name(at: offset, scratch), stamp: stamp(at: offset))
@@ -225,7 +225,7 @@ extension NamedBytes {
     /// The bytes after the first stamp.
     @inline(always) var closedRest: ByteView { ByteView(start: bytes + 8, count: length &- 8) }
 
-    /// Writes what precedes `closedRest`.
+    /// Writes the part of the closed form that precedes `closedRest`.
     @inline(__always)
     func writeClosedHead(count: Int, entryStamp: Stamp, to out: inout UnsafeMutablePointer<UInt8>) {
         out.write(closedCount: count << 3 | (firstStamp == entryStamp ? 4 : 0) | (stampCount &- 1))
@@ -235,7 +235,7 @@ extension NamedBytes {
     }
 }
 
-/// One byte below 128; otherwise two.
+/// Encodes the counts of a closed collection: one byte for a count below 128, otherwise two.
 extension UnsafeMutablePointer<UInt8> {
     @inline(always)
     mutating func write(closedCount count: Int) {

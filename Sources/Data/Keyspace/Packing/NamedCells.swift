@@ -435,7 +435,7 @@ extension NamedBlock {
             var high = count
             while low < high {
                 let middle = (low + high) / 2
-                // Only the names of a set need scratch memory.
+                // `bytes` is a dummy for the scratch memory, which only the names of a plain set need.
                 if isBefore(cells.cell(at: Int(offsets[middle]), bytes)) { low = middle + 1 } else { high = middle }
             }
             return (low, Int(offsets[low]))

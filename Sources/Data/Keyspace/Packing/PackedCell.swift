@@ -16,17 +16,18 @@ public enum Packing: UInt8, CaseIterable, Sendable {
 
     /// A small set or sorted set is one block, which is searched linearly. The counts are Redis' defaults.
     var smallCellsMax: Int { self == .tiny ? 2 : 128 }
-    /// The same for a hash, and for a set of up to `closedBytesMax`, as one of integers is.
+    /// The most cells of a small hash. It also applies to a set that fits `closedBytesMax`, as a set of integers does.
     var smallFieldsMax: Int { self == .tiny ? 3 : 512 }
     /// The highest mean number of cells in the buckets of a large hash or set.
     var bucketCellsMax: Int { self == .tiny ? 1 : 8 }
     var blockCellsMax: Int { self == .tiny ? 4 : 128 }
     var blockBytesMax: Int { self == .tiny ? 64 : 4096 }
-    /// Name and value together. With a header they fit `PackedCell.scratchBytes`.
+    /// The most bytes of a packed cell's name and value together. With a header they fit `PackedCell.scratchBytes`.
     var cellBytesMax: Int { self == .tiny ? 40 : 960 }
-    /// The same for the root cell of a document. Above this, the memory of an open collection is a small part of it.
+    /// The most bytes of a document's packed root cell. Beside a larger root, the overhead of an open collection is
+    /// small.
     var rootBytesMax: Int { self == .tiny ? 40 : 4060 }
-    /// The cells that a key's entry can hold: see `ClosedCollection`.
+    /// The most bytes of cells that a key's entry can hold: see `ClosedCollection`.
     var closedBytesMax: Int { self == .tiny ? 64 : 4096 }
 }
 
@@ -48,7 +49,7 @@ struct PackedCell {
     /// The cell's address in its block.
     var id: UInt = 0
 
-    /// The most that the compiler puts on the stack.
+    /// The size of a scratch buffer: the largest temporary allocation that the compiler puts on the stack.
     static var scratchBytes: Int { 1024 }
 
     @inline(__always)
@@ -100,7 +101,7 @@ struct PackedCell {
 
     @inline(__always) var byteCount: Int { name.count &+ text.count }
 
-    /// Only the root cell of a document can.
+    /// Whether the cell is too large for the scratch memory. Only the root cell of a document can be.
     @inline(__always)
     private var exceedsScratch: Bool { byteCount > Packing.standard.cellBytesMax }
 

@@ -199,7 +199,8 @@ struct PackedCells: ~Copyable {
 
     // MARK: the latest write, which decides a type conflict
 
-    /// Zero if there are no cells. One scan serves thousands of writes.
+    /// The highest stamp of any cell; zero if there are none. A scan caches the highest stamps, so that it serves
+    /// thousands of writes.
     mutating func latestStamp() -> Stamp {
         if let stamp = latest.last { return stamp }
         var stamps: [Stamp] = []
@@ -239,7 +240,8 @@ struct PackedCells: ~Copyable {
         return (length ?? .max) <= packing.closedBytesMax
     }
 
-    /// Writes the beginning of the encoding to `out`, and returns the rest.
+    /// Writes the beginning of the closed form to `out`, and returns a view of the remaining bytes for the caller to
+    /// copy.
     func encodeClosed(entryStamp: Stamp, to out: inout UnsafeMutablePointer<UInt8>) -> ByteView {
         if let cells = named.small?.cells {
             cells.writeClosedHead(count: cells.count, entryStamp: entryStamp, to: &out)

@@ -88,7 +88,8 @@ struct SequenceBlock {
         var cursor = index * 2 < count ? first : last
         if let known, abs(known.index &- index) < abs(cursor.index &- index) { cursor = known }
         if cursor.index == index { return cursor }
-        // The links form a chain of dependent loads, so the cache misses would not overlap.
+        // Prefetch the path: the links form a chain of dependent loads, so their cache misses would not overlap
+        // otherwise.
         let step = cursor.index < index ? 64 : -64
         let lines = abs(cursor.index &- index) &* content.count / count / 64
         for line in 0..<lines { a2_prefetch_read(cursor.body + step &* (line &+ 1)) }
@@ -153,7 +154,7 @@ struct SequenceBlock {
         var roomBefore = start - bytes
         var roomAfter = bytes + capacity - end
         if growth > (atFront ? roomBefore : roomAfter) {
-            // More pushes follow one at an end. An insert in the middle may stay the only one.
+            // Reserve more room at an end, where further pushes are likely, than for an insert in the middle.
             let room = growth + (atFront || after == 0 ? min(content.count + 32, 1024) : content.count / 16)
             roomBefore = atFront ? room : 0
             roomAfter = atFront ? 0 : room

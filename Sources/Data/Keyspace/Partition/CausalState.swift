@@ -82,7 +82,8 @@ public struct CausalState: ~Copyable {
         stamp <= latestStamp(of: stamp.replica) || stamp <= cut || fences.covers(stamp)
     }
 
-    /// Whether the author of this write may have seen another that has not arrived here. Delivery is not causal.
+    /// Whether the author of this write may have seen another write that has not arrived here. That is possible because
+    /// delivery is not causal.
     func mayHaveOvertaken(_ stamp: Stamp) -> Bool {
         guard stamp > cut, let index = dependencyChain.last(of: stamp.replica) else { return false }
         for seen in dependencyChain.origins[index].versions.stamps
@@ -192,8 +193,8 @@ public struct CausalState: ~Copyable {
         return faults.contains(.settlesAtOwnCut) ? cut : announcedByAll
     }
 
-    /// The stable cut if it covers all members. Zero on a standalone node, and while there are writes from before two
-    /// sides learned of each other.
+    /// The stable cut if it covers all members. Zero on a standalone node, and while unsettled writes remain from
+    /// before two groups of nodes learned of each other.
     var cutAgreed: Stamp { isStandalone || announcedByAll < settlesAfter ? .zero : cut }
 
     mutating func startCounting() {
@@ -215,7 +216,8 @@ public struct CausalState: ~Copyable {
         receiver.pendingClears.purge(applied)
     }
 
-    /// For a partition that has received its base, which has everything up to the node's cut.
+    /// Raises the stable cut of a partition that has received its base state, which has every write up to the node's
+    /// cut.
     public mutating func raiseCut(to cut: Stamp) { self.cut = max(self.cut, cut) }
 
     /// Whether the writes of `known`'s replica have been applied here up to `known` or `cut`, whichever is lower.
@@ -351,8 +353,8 @@ public struct CausalState: ~Copyable {
             joinedOwnStamp = there.versions[replica]
             joinedOwnDependencies = joiner.head.chains.first { $0.replica == replica }?.versions ?? VersionVector()
         }
-        // This includes the fence from before this node's restart. It promised to write nothing more up to there, and
-        // the sender's settled data relies on that.
+        // This includes this node's own fence from before its restart. The node promised to write nothing more up to
+        // that stamp, and the sender's settled data relies on that.
         for fence in there.fences.stamps { fences.advance(to: fence) }
         clock.observe(fences[replica])
         noteSeen(joiner.seenAhead)

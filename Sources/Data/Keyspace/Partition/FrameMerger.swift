@@ -97,7 +97,7 @@ struct FrameMerger {
             !partition.pointee.causal.receiver.pendingClears.concern(staged.key),
             let clear = RecordCodec.decode(&elements)
         else { return false }
-        // If the clear has to wait for a third node's writes, it does so for all elements.
+        // If the clear depends on a third node's writes that have not arrived, it stays pending for all elements.
         merge(clear)
         applyValidated(staged.install(context) ? rest : elements)
         return true
@@ -130,7 +130,8 @@ struct FrameMerger {
         return applyToCell(record)
     }
 
-    /// A queue that runs empty is cleared by its last pop and by the next push, so most of its frames have a clear.
+    /// A fast path for the clear of a collection; returns false if its dependencies have not all arrived. A queue that
+    /// runs empty is cleared by its last pop and by the next push, so most of its frames have a clear.
     @inline(never)
     private func takeClear(of place: CellPlace) -> Bool {
         guard frame.isCovered(by: partition.pointee.causal.receiver.versions) else { return false }

@@ -34,7 +34,7 @@ public struct History: Equatable, Sendable {
                         return
                     }
                     let living = state.living(at: partition.settleCut.unixMilliseconds)
-                    // If the rest has expired since, the key waits for the sweep as a plain one would.
+                    // If the surviving writes have expired too, the key waits for the sweep as a plain key would.
                     if state.modified <= partition.settleCut, living.cell.exists || entry.hasDeadline,
                         living != state || state.cell.isSaturated
                     {

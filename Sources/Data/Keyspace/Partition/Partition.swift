@@ -59,7 +59,8 @@ public struct Partition: ~Copyable {
     public var reportedArena = ArenaStatistics()
     /// Bytes of all tables' bucket arrays.
     var tableBytes = 0
-    /// A table has grown or lost an entry. Without that, upkeep need not load the tables of all databases.
+    /// A table has grown or lost an entry. While this is false, maintenance need not look at the tables of all
+    /// databases.
     var mayResizeTables = false
 
     var deadlines = DeadlineIndex()
@@ -376,8 +377,8 @@ extension UnsafeMutablePointer<Partition> {
         #endif
     }
 
-    /// The table must not be replaced meanwhile. A small entry usually spans two cache lines, and an unsettled counter
-    /// always does. A closed collection is longer still.
+    /// Prefetches a key's entry; the table must not be replaced meanwhile. A small entry usually spans two cache lines,
+    /// and an unsettled counter always does. A closed collection is longer still.
     public func prefetchEntry(database: Int, hash: UInt64) {
         pointee.tables[database].prefetchEntry(
             hash, secondLineOffset: pointee.isStandalone ? 48 : 64, isLong: !pointee.collections.isEmpty)

@@ -38,7 +38,7 @@ public struct PartitionDiscard {
         partition.pointee.digestCache.invalidate()
         guard database == partition.pointee.databaseCount else { return false }
         partition.pointee.causal.discardAll()
-        // No cut will come that empties these queues.
+        // Reset these queues, because no later settle cut will drain them.
         partition.pointee.unsettled = WaitingKeys()
         partition.pointee.waitingCounters = WaitingCounters()
         partition.pointee.spentResets = SpentResets()

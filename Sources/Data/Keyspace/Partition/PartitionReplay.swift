@@ -13,7 +13,8 @@ extension Partition {
         let outcome = joinState(state, &context)
         guard case .joined = outcome else { return outcome }
         causal.resumeOwnWrites()
-        // A join skips a state without writes, but the node resumes from the cuts that all its partitions have.
+        // A join skips a state without writes. Restore its cuts anyway, because the node resumes only from cuts that
+        // all its partitions have reached.
         if versions.stamps.isEmpty, let head = try? StateReader(state).head {
             causal.replay(cut: head.cut, settleCut: min(head.context.settleCut, head.cut), fences: head.context.fences)
         }

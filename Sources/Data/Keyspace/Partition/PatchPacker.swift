@@ -23,7 +23,7 @@ public struct PatchPacker {
     private var due = WaitingKeys()
 
     private static let youngMilliseconds: Int64 = 10_000
-    /// Less is not worth a frame.
+    /// The fewest bytes of new patches for which packing is worth a frame.
     private static let addedBytesMin = 4096
 
     var footprintBytes: Int { due.footprintBytes }

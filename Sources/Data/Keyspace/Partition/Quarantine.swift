@@ -25,7 +25,7 @@ public final class Quarantine: Sendable {
         /// The frame has not arrived.
         case waiting
         case repairing([Target])
-        /// The kept text must not say so before the log is durable up to the position.
+        /// The repair is written. The saved text must not record that until the log is durable up to `position`.
         case repaired(Stamp, position: UInt64)
     }
 
@@ -36,9 +36,9 @@ public final class Quarantine: Sendable {
         /// Decoding the frame has crashed the node too, so only anti-entropy can find its keys.
         var isOpaque = false
         var unsavedRecords: [UInt8]?
-        /// Those of the skipped frame, until the repair ends.
+        /// The records of the skipped frame, by key or database. They are kept until the repair ends.
         var records: [Target: [SkippedRecord]] = [:]
-        /// The keys that this process has repaired, until all members have received that.
+        /// The keys that this process has repaired. They are kept until all members have received the repair.
         var rewrites: [Target: Rewrite] = [:]
         var overtaken: [OvertakenRemoval] = []
         var mayHaveSpent = false
@@ -60,8 +60,8 @@ public final class Quarantine: Sendable {
 
     // MARK: The choices
 
-    /// Returns whether the choice is new, or has changed. `isAgain` means that the culprit has crashed the previous
-    /// process, although it may have been left out.
+    /// Adds a write to skip or a key to drop, and returns whether that changed anything. `isAgain` means that the
+    /// culprit has crashed the previous process, although it may have been left out.
     @discardableResult
     public func add(_ culprit: Culprit, isAgain: Bool = false) -> Bool {
         change { choices in
@@ -87,7 +87,7 @@ public final class Quarantine: Sendable {
         }
     }
 
-    /// Adds the choices of a kept text. Returns false if it is damaged.
+    /// Adds the choices in a text that an earlier process has saved. Returns false if the text is damaged.
     public func read(_ text: [UInt8]) -> Bool {
         for line in String(decoding: text, as: UTF8.self).split(separator: "\n") {
             guard let choice = Self.choice(inLine: line) else { return false }
@@ -133,7 +133,8 @@ public final class Quarantine: Sendable {
         choices.withLock { $0.contains { $0.partition == partition && $0.mayHaveSpent && $0.progress.targets != nil } }
     }
 
-    /// Call for each partition before anything is loaded into it.
+    /// Attaches the quarantine to the partition if it concerns it. Call for each partition before anything is loaded
+    /// into it.
     public func watch(_ partition: UnsafeMutablePointer<Partition>) {
         let index = partition.pointee.index
         if choices.withLock({ $0.contains { $0.partition == index } }) { partition.pointee.quarantine = self }
@@ -141,13 +142,14 @@ public final class Quarantine: Sendable {
 
     // MARK: Filtering
 
-    /// The records that are left of a frame; nil if it merges as it is.
+    /// The records of a frame that remain after skipped writes and dropped keys are removed; nil if the frame is
+    /// unaffected.
     func filter(_ records: ByteView, of frame: FrameContext, in partition: Int) -> [UInt8]? {
         let choices = choices.withLock { $0.filter { $0.partition == partition } }
         if let choice = choices.first(where: { $0.culprit == .write(partition: partition, stamp: frame.stamp) }) {
             probe("a frame is skipped")
             noteSkipped(choice.culprit, records: records)
-            // Spent tokens must not come back.
+            // Keep the frame's records of quota ledgers, so that spent tokens do not come back.
             let (decoded, isWhole) = choice.isOpaque ? ([], false) : Self.decode(records)
             if !isWhole { update(choice.culprit) { $0.mayHaveSpent = true } }
             var ledger = ByteBuffer()
@@ -215,7 +217,8 @@ public final class Quarantine: Sendable {
         else { return }
         let (decoded, isWhole) = choice.isOpaque ? ([], false) : Self.decode(records)
         let all = decoded.map(Target.init)
-        // To write a quota anew could return tokens. Anti-entropy makes the copies of its rule equal.
+        // Quotas are not rewritten, because that could return spent tokens. Anti-entropy makes the copies of their
+        // rules equal.
         var seen: Set<Target> = []
         let targets = all.filter { !$0.isOfQuota && seen.insert($0).inserted }
         var skipped: [Target: [SkippedRecord]] = [:]
@@ -266,7 +269,8 @@ public final class Quarantine: Sendable {
         }
     }
 
-    /// For a frame that the log has lost in a crash. It may come again, or its effect may arrive in a state.
+    /// Waits again for a skipped frame that the log has lost in a crash. It may come again, or its effect may arrive in
+    /// a state.
     public func awaitAgain(_ culprit: Culprit) {
         update(culprit) { choice in
             if choice.progress.targets != nil { choice.progress = .waiting }
@@ -308,13 +312,14 @@ public final class Quarantine: Sendable {
         update(culprit) { $0.rewrites[target] = rewrite }
     }
 
-    /// The partitions in which a removal has met a repair.
+    /// The partitions in which a peer's removal was concurrent with a repair; see `OvertakenRemoval`.
     public var overtakenPartitions: [Int] {
         guard hasRepairs.load(ordering: .relaxed) else { return [] }
         return choices.withLock { $0.filter { !$0.overtaken.isEmpty }.map(\.partition) }
     }
 
-    /// Calls `withdraw` for each removal that has met a repair. It returns the stamp of its frame, or zero.
+    /// Calls `withdraw` for each removal that was concurrent with a repair. `withdraw` returns the stamp of the frame
+    /// that it has written, or zero for none.
     public func takeOvertaken(in partition: Int, withdraw: (OvertakenRemoval) -> Stamp) {
         for choice in choices.withLock({ $0 }) where choice.partition == partition {
             for removal in choice.overtaken {
@@ -340,7 +345,8 @@ public final class Quarantine: Sendable {
 
     // MARK: Telling the peers
 
-    /// The repaired writes as figures of the node's health report, which every release relays. Each is the repair's stamp.
+    /// The repaired writes, each with the stamp of its repair. They are sent as figures of the node's health report,
+    /// which nodes of every release relay.
     public var figures: [String: Int64] {
         var figures: [String: Int64] = [:]
         for choice in choices.withLock({ $0 }).suffix(Self.reportedCountMax) where choice.culprit.isWrite {

@@ -15,7 +15,7 @@ public struct SkippedRecord: Sendable {
 public struct Rewrite: Sendable {
     /// The repair's frames.
     var stamps: [Stamp]
-    /// The unsettled writes whose values they have taken over.
+    /// The unsettled writes whose values the repair's frames have written anew.
     let replaced: VersionVector
 }
 
@@ -47,7 +47,7 @@ public struct KeyRepair {
         return targets.filter { !$0.isOfQuota }
     }
 
-    /// Replaces the key's value of one type, on all nodes, by what it is here. `records` is empty if it is not known
+    /// Replaces the key's value of one type, on all nodes, by this node's value. `records` is empty if it is not known
     /// which cells the `skipped` write has changed.
     ///
     /// Writes nothing if the value has that write, as it does if a snapshot was taken after it was applied. The new
@@ -214,7 +214,8 @@ public struct KeyRepair {
 }
 
 extension KeyHandle {
-    /// DEL writes nothing for a value that only other nodes have.
+    /// Writes a clear even if this node has no such value. DEL would write nothing for a value that only other nodes
+    /// have.
     fileprivate func clearEverywhere(_ type: ValueType) {
         if type == .string { return clearCell(at: place) }
         let place = CellPlace(database: database, key: name, type: type, part: .whole)

@@ -50,10 +50,11 @@ public final class QuotaAccount {
         var hasAbsentHolder = false
         var hindrance: QuotaHindrance?
         var parts: Int64 = 0
-        /// How far other nodes have transferred or spent beyond their shares. This node leaves as much unused.
+        /// How far other nodes have transferred or spent beyond their shares. This node leaves the same amount of its
+        /// own share unused.
         var debtParts: Int64 = 0
         var tokens: Int64 = 0
-        /// The remainder of the whole quota, not counting this node's meter.
+        /// The tokens left in the whole quota, before subtracting this node's own spending.
         var left: Int64 = 0
         var writtenOff: Int64 = 0
         var faults: QuotaFaults = []
@@ -82,7 +83,7 @@ public struct QuotaCounts: Sendable {
     public var keys = 0
     public var admitted = 0
     public var denied = 0
-    /// Denied while a peer was being asked.
+    /// Requests that were denied while a peer was being asked for tokens.
     public var deniedUnsure = 0
     public var waited = 0
     public var questions = 0
@@ -161,7 +162,7 @@ public struct QuotaBook {
 public struct QuotaContext {
     /// Whether the current command may wait for a peer's tokens.
     public enum Attempt: Sendable {
-        /// The thread cannot block a client.
+        /// The command runs only once, because this thread cannot block a client.
         case only
         case first, again, last
     }

@@ -10,7 +10,7 @@ public struct QuotaRest: Equatable, Sendable {
     /// How far the spender's clock may have been ahead of that time, possibly in a later fixed window.
     public var leadMilliseconds = QuotaTime.wallErrorMillisecondsMax
 
-    /// For a past time. Only the age beyond the maximum clock skew is credited.
+    /// For spending at a past time. Only the part of its age that exceeds the maximum clock error counts as elapsed.
     public init(since unixMilliseconds: Int64, wall: Int64, steady: Int64) {
         self.unixMilliseconds = unixMilliseconds
         steadyMilliseconds = steady - max(wall - unixMilliseconds - QuotaTime.wallErrorMillisecondsMax, 0)
@@ -33,9 +33,11 @@ public struct QuotaRoster: Equatable, Sendable {
     /// On spread data, a node has a share only in the quotas of the partitions that it holds.
     public struct Copies: Equatable, Sendable {
         public var held = PartitionSet.all
-        /// It spends and transfers only in these: every member knows that it holds them, and it has all earlier frames.
+        /// The partitions in which the node may spend and transfer: every member knows that it holds them, and it has
+        /// all their earlier frames.
         public var complete = PartitionSet.all
-        /// These are leaving, or not known to be held. A new budget must neither count the node nor leave it out.
+        /// The partitions that the node is giving up, or is not known to hold. A new budget there must wait, because it
+        /// can neither count the node nor leave it out.
         public var uncertain = PartitionSet()
         /// The partitions of a directory that the node has lost, together with its latest spending.
         public var lost = PartitionSet()
@@ -49,7 +51,8 @@ public struct QuotaRoster: Equatable, Sendable {
         public var isReachable = false
         /// Set if the node has left permanently. The others take over its share one period later.
         public var retirement: QuotaRest?
-        /// The members have all its bookings, so a key without a booking need not wait.
+        /// The node has left in an orderly way: the members have all its bookings, so a key without a booking need not
+        /// wait.
         public var hasLeftInOrder = false
         /// The node may take over the budgets of one that leaves.
         public var mayInherit = true
@@ -61,17 +64,19 @@ public struct QuotaRoster: Equatable, Sendable {
     public var own: QuotaOwner
     /// In ascending order, including this node.
     public var members: [Member]
-    /// Every other node has reduced its share for this one. Until then it neither spends nor transfers.
+    /// Every other node has reduced its share to make room for this node. Until then this node neither spends nor
+    /// transfers.
     public var isAdmitted: Bool
     /// Until this time, another node held this node's share, or this node's spending was lost.
     public var shareRest: QuotaRest?
     /// Like `shareRest`, for rates whose uses are not booked and whose meters a crash has lost.
     public var unbookedRest: QuotaRest?
-    /// The process start on the monotonic clock. Bookings of earlier processes record no later use.
+    /// When this process started, on the monotonic clock. No use in an earlier process' booking can be later than this.
     public var startMilliseconds = Int64.max
     /// By partition, when this process had a new copy confirmed. Nil unless the data is spread.
     public var arrivals: [Int: QuotaRest]?
-    /// The other holders may have spent this node's share of unbooked rates before then.
+    /// The entry of `arrivals` for one partition. Before that time, the other holders may have spent this node's share
+    /// of unbooked rates.
     private(set) var arrival: QuotaRest?
     private(set) var areHoldersCertain = true
     private(set) var hasOtherNodes = false
@@ -170,15 +175,15 @@ public final class QuotaCoordinator: Sendable {
         peerOffset.store(min(max(offsetMilliseconds, -1 << 42), 1 << 42), ordering: .relaxed)
     }
 
-    /// The time with which bookings are dated. A reader allows only for the usual error of a clock, so one that is further
-    /// behind its peers is not used: the tokens would appear to have been replenished.
+    /// The time with which bookings are dated. Readers allow only for the usual clock error, so a wall clock that is
+    /// further behind the peers' is corrected here. Otherwise the tokens would appear to have been replenished.
     func bookingTime(_ now: QuotaTime) -> QuotaTime {
         let toleranceMilliseconds = QuotaTime.wallErrorMillisecondsMax - 5000
         let wall = max(now.wall, now.steady + peerOffset.load(ordering: .relaxed) - toleranceMilliseconds)
         return QuotaTime(steady: now.steady, wall: wall, stamp: now.stamp)
     }
 
-    /// Loops share the cache line, so they write it once a second.
+    /// Records spending that no booking covers. All loops share the cache line, so they write it only once a second.
     public func noteUnbookedUse(steady: Int64) {
         if lastUnbookedUse.load(ordering: .relaxed) < steady { lastUnbookedUse.max(steady + 1000, ordering: .relaxed) }
     }

@@ -23,7 +23,7 @@ public struct QuotaHandle {
         nonmutating set { key.partition.pointee.quotas.counts = newValue }
     }
 
-    /// For a command that then spends, in the same frame.
+    /// Sets the key's deadline in a draft, so that the command can then spend in the same frame.
     public func setDeadline(milliseconds: Int64) {
         key.openDraft()
         key.setDeadline(milliseconds: milliseconds)
@@ -63,7 +63,7 @@ public struct QuotaHandle {
     private static func open(_ key: KeyHandle, _ coordinator: QuotaCoordinator, _ now: QuotaTime) -> QuotaAccount {
         let roster = coordinator.roster(of: key)
         let booking = key.quotaLedger.booking(of: roster.own.node)
-        // A ledger without a rule only has parts to return, and any rate will do for that.
+        // If no rule is known, the ledger only has parts to return, and an arbitrary rate serves for that.
         guard
             let rule = booking?.rule ?? key.quotaRule
                 ?? QuotaRule(.sliding, limit: 1 << 20, windowMilliseconds: QuotaRule.unbookedMillisecondsMax)
@@ -113,7 +113,8 @@ public struct QuotaHandle {
 
     public func holdings(_ ledger: QuotaLedger, _ roster: QuotaRoster) -> [QuotaLedger.Holding] {
         if rule.kind == .budget {
-            // The owners of a budget that was restored from a snapshot are nodes of another cluster.
+            // A lone node owns the whole budget: after a restore from a snapshot, the recorded owners are nodes of
+            // another cluster.
             return roster.hasOtherNodes
                 ? ledger.holdings(ofBudget: rule.limit)
                 : [.init(owner: roster.own, parts: ledger.balance(of: rule, spender: roster.own))]
@@ -148,7 +149,7 @@ public struct QuotaHandle {
         }.map(\.booking)
     }
 
-    /// The slowest clock that another node may have.
+    /// The earliest time that another node's clock may show now.
     private var slowestMilliseconds: Int64 {
         rule.kind == .fixed
             ? now.stamp : now.wall - QuotaTime.wallErrorMillisecondsMax - Int64(rule.periodMilliseconds / 400)

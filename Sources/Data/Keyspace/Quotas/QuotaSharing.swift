@@ -22,7 +22,7 @@ struct Demand {
     var question = Question.none
     /// Each node's share when it was last asked. An unchanged share means that it refused.
     var asked: [(node: UInt8, held: Double, milliseconds: Int64)] = []
-    /// Until then no transfer is requested in advance, unless a peer makes a new offer.
+    /// Before this time no transfer is requested ahead of a shortage, unless a peer makes a new offer.
     var nextLookMilliseconds = Demand.never
     /// Tokens promised to a needier node, transferred as they are replenished.
     var pledge: (node: UInt8, tokens: Int64)?
@@ -132,7 +132,7 @@ extension QuotaHandle {
     @inline(never)
     private func lookForGivers() {
         account.demand.nextLookMilliseconds = now.steady + 50
-        // After a look in advance the next shortage is news, so that it does not wait for the next look.
+        // If this search precedes any shortage, reset the amount, so that the next shortage triggers a search at once.
         if !isHungry { account.demand.hunger.amount = 0 }
         guard !account.demand.isAsking, !chooseGivers().isEmpty else { return }
         account.demand.question = .wanted
@@ -157,7 +157,8 @@ extension QuotaHandle {
             let node = member.owner.node
             let held = held(by: member, holdings)
             let guess = held - Double(spent(by: node, ledger))
-            // A request for several tokens may take more than is offered, and a complete ledger is newer than offers.
+            // Estimate from the ledger instead of the offers if a request needs several tokens, which may be more than
+            // is offered, or if the ledger records all spending and so is newer than the offers.
             let hasRefused = account.demand.asked.contains {
                 $0.node == node && $0.held == held && now.steady - $0.milliseconds < 300
             }
@@ -185,7 +186,8 @@ extension QuotaHandle {
 
     // MARK: on the peer thread
 
-    /// Offers the surplus over its own need; else the tokens not needed immediately; else the fraction of a token.
+    /// This node's offer to its peers: its surplus over its own need; failing that, the tokens that it does not need
+    /// immediately; failing that, its fraction of a token.
     public var offer: QuotaOffer {
         fade()
         let spare = Double(account.share.faults.contains(.givesSpentTokens) ? account.share.tokens : available)
@@ -200,7 +202,8 @@ extension QuotaHandle {
 
     public func hear(_ offer: QuotaOffer, from node: UInt8, isAnswer: Bool) {
         var offer = offer
-        // Otherwise two busy nodes would pass single tokens back and forth on every round trip.
+        // Ignore a small offer in an answer, or two busy nodes would pass single tokens back and forth on every round
+        // trip.
         if isAnswer, !isLong, offer.tokens < Double(rule.size) / 64 { offer.tokens = 0 }
         note(offer, of: node)
         if offer.isShort { account.demand.peerShortMilliseconds = now.steady }
@@ -253,7 +256,7 @@ extension QuotaHandle {
 
     public var isAsking: Bool { account.demand.isAsking }
 
-    /// Returns whether the key is new to the peer thread's list.
+    /// Marks the key as being in the peer thread's list. Returns whether it was not there before.
     public func list() -> Bool { !exchange(&account.demand.isListed, with: true) }
 
     /// Called on each tick for a listed key. Returns whether it stays listed, and whether its offer is due.

@@ -100,7 +100,8 @@ extension QuotaHandle {
         if key.context.pointee.drafts { key.context.pointee.quotas.drafted.append((account, account.spending)) }
     }
 
-    /// A wall clock that is set back must not open a window a second time.
+    /// Raises the partition's clock to the present, so that a wall clock that is set back cannot open a window a second
+    /// time.
     func holdClock() {
         key.partition.pointee.causal.raiseFence(
             tick: UInt64(max(now.stamp - Stamp.epochMilliseconds, 0)) << Stamp.counterBits)
@@ -111,12 +112,14 @@ extension QuotaHandle {
     public func changeStock(by amount: Int64) {
         add(amount, to: coordinator.roster.own)
         workOutShare()
-        // No backup may have the tokens that replace a lost share without its write-off.
+        // Record the write-offs now, so that no backup has tokens that replace a lost share without that share's
+        // write-off.
         if amount > 0, writtenOff > 0 { recordWriteOffs(key.quotaLedger, roster) }
         awaitDisk()
     }
 
-    /// A budget's ledger outlives its key, so a restored one may have another balance. Concurrent spending still counts.
+    /// Adjusts a restored budget to `balance`, since its ledger outlives its key and may show another. Concurrent
+    /// spending still counts.
     public func restore(balance: Int64) {
         workOutShare()
         let change = QuotaLedger.bounded(balance - account.share.left)

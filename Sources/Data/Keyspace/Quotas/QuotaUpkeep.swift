@@ -12,7 +12,7 @@ extension QuotaHandle {
         let ledger = key.quotaLedger
         let roster = coordinator.roster(of: key)
         account.nextUpkeepMilliseconds = now.steady + Int64(min(horizonMilliseconds / 4, 3000))
-        // This needs no lease, which a node that has joined beside a dead member may not get for long.
+        // Write-offs need no lease. A node that has joined while a member is dead may not get one for a long time.
         recordWriteOffs(ledger, roster)
         // Bookings expire by the wall clock, which peers have not confirmed yet.
         guard coordinator.mayDivide(among: roster, steady: now.steady, wall: now.wall) || rule.isApproximate else {
@@ -44,7 +44,8 @@ extension QuotaHandle {
     /// Marks the lost shares of a budget, because an undo or a restore reads the ledger without the member table.
     func recordWriteOffs(_ ledger: QuotaLedger, _ roster: QuotaRoster) {
         guard account.share.hasRule, rule.kind == .budget, !ledger.isClosing else { return }
-        // A peer can see this node's share before it learns that the node holds the partition.
+        // Undo a false write-off of this node's share: a peer can see the share before it learns that the node holds
+        // the partition.
         if ledger.writeOffs.contains(roster.own) { key.change(.writeOff(roster.own)) { $0.delete() } }
         for holding in holdings(ledger, roster)
         where isLost(holding, roster) && !ledger.writeOffs.contains(holding.owner) {
@@ -65,7 +66,8 @@ extension QuotaHandle {
     private func giveBack(_ ledger: QuotaLedger, _ roster: QuotaRoster) {
         guard var surplus = ledger.change(of: roster.own.node) else { return }
         if surplus == 0 {
-            // If a crash lost this remove, a second one would cover different transfers, and both together more than 0.
+            // The removal of the zero counter must be durable. If a crash lost it, a second removal would cover
+            // different transfers, and both together would remove more than 0.
             key.context.pointee.quotas.needsDisk = true
             return key.change(.parts(roster.own.node)) { $0.delete() }
         }
@@ -78,8 +80,9 @@ extension QuotaHandle {
         }
     }
 
-    /// Removes a budget's cells in two steps, each after all members saw the previous one. The first, a mark, stops
-    /// reuse, which could leave a node a transfer that its donor forgot. Returns whether a step remains.
+    /// Removes a deleted budget's cells in two steps, each after all members have seen the previous one. The first step
+    /// marks the ledger as closing, which prevents its reuse: a node could otherwise keep a transfer that its donor has
+    /// forgotten. Returns whether a step remains.
     private func removeDeletedBudget(_ ledger: QuotaLedger) -> Bool {
         let isThere = account.share.hasRule && rule.kind == .budget
         guard !ledger.budgetCells.isEmpty, !isThere || ledger.isClosing, let cells = key.ledgerCells else {
@@ -104,8 +107,9 @@ extension QuotaHandle {
         return true
     }
 
-    /// A leaving node passes on its share of a budget, which no other node could take over. Its places in the deal go
-    /// along, so that a higher limit adds nothing to a node that is gone. Returns whether it had nothing to pass on.
+    /// Passes a leaving node's share of a budget to an heir, because no other node could take it over later. The heir
+    /// also gets the node's places among the initial owners, so that a higher limit adds nothing to a node that is
+    /// gone. Returns whether there was nothing to pass on.
     @discardableResult
     public func bequeath() -> Bool {
         let ledger = key.quotaLedger
@@ -126,8 +130,9 @@ extension QuotaHandle {
 
     /// Prepares the drop of the partition. Returns whether the other holders can divide this node's share now.
     ///
-    /// They respect its booking with a margin for wrong clocks, which would be long beside a short period. So the node
-    /// waits for such a period to pass, and keeps transferring the tokens that it frees.
+    /// They respect the node's booking with a margin for wrong clocks, which would be long compared with a short
+    /// period. So for a short period the node waits until its tokens are replenished, and keeps transferring those that
+    /// become free.
     public func handOver() -> Bool {
         if rule.kind == .budget { return bequeath() }
         let isLong = rule.periodMilliseconds > 2 * Double(QuotaTime.wallErrorMillisecondsMax)

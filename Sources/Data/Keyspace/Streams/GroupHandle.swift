@@ -34,8 +34,8 @@ public struct GroupHandle {
         return count
     }
 
-    /// The number of undelivered entries that precede a delivered one. Redis has one position for a group, and would
-    /// deliver all entries after the first of these again.
+    /// The number of undelivered entries that precede a delivered one. Redis has only one position per group, so after
+    /// an export it would deliver all entries after the first such gap again.
     public var gapEntryCount: Int {
         let progress = progress
         let end = progress.lastDelivered(start)
@@ -208,7 +208,7 @@ public struct GroupHandle {
     /// The resolution of a consumer's times. It is coarse because every update is replicated.
     private static var timesMilliseconds: Int64 { 50 }
 
-    /// Creates the consumer where there is none.
+    /// Updates the times at which the consumer was last seen and active, and creates the consumer if it does not exist.
     public func see(_ consumer: [UInt8], isActive: Bool) {
         let known = times(of: consumer)
         let now = nowMilliseconds

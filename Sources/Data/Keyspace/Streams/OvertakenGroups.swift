@@ -11,7 +11,8 @@ struct OvertakenGroups {
     let stream: DatabaseKey
     /// Nil for all groups.
     let group: [UInt8]?
-    /// Later local writes have seen the remove. Log replay computes the same stamp.
+    /// Only local writes up to this stamp are removed; later ones have seen the remove. Log replay computes the same
+    /// stamp.
     let upTo: Stamp
 
     func remove(from key: KeyHandle) {

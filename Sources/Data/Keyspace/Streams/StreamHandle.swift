@@ -164,7 +164,8 @@ public struct StreamHandle {
         return (ledger.top, ledger.number(of: ownLane))
     }
 
-    /// Ledger cells sort before the others, and entries after them.
+    /// Whether all ledger cells and entries are packed. Only the first and the last loose cell are tested, because
+    /// ledger cells sort before the groups' cells, and entries after them.
     private var hasOnlyGroupCellsLoose: Bool {
         let ranks = cells.ranks
         return ranks.looseCount == 0
@@ -205,7 +206,7 @@ public struct StreamHandle {
         for entry in entries { StreamName.withEntry(entry.id, lane: entry.lane) { _ = removeCell($0) } }
     }
 
-    /// Replaces all ledger cells that this node has seen.
+    /// Writes `ledger` as this node's ledger cell, and removes all other ledger cells that this node has seen.
     public func keep(_ ledger: StreamLedger) {
         removeCells(under: [StreamName.ledger.rawValue])
         write(ledger, as: [StreamName.ledger.rawValue] + StreamName.bytes(of: ownLane))

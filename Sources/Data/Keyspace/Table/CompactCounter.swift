@@ -278,7 +278,8 @@ extension CompactCounter {
 
     init(_ entry: Entry) { take(entry) }
 
-    /// Makes a blank counter the entry's. The value is large, so this saves copies where it matters.
+    /// Loads the entry's counter into this one, which must be blank. The struct is large, so loading in place saves
+    /// copies.
     mutating func take(_ entry: Entry) {
         modified = entry.stamp
         count = entry.counterPartCount

@@ -12,7 +12,7 @@ final class GeneralState {
     /// Caches the visible value, so that callers can borrow a view of it.
     private var shown: [UInt8]?
 
-    /// A copy of a large `shown` that the last transaction has left, so that the next need not make one.
+    /// A copy of a large `shown`, left by the last transaction so that the next one need not copy the value again.
     fileprivate var draftBlock: CountedBlock?
 
     /// `shown` is valid before this time.

@@ -24,7 +24,7 @@ struct MarkedValue {
     private(set) var losers = ByteView.empty
     var marks = CompactLifetime()
 
-    /// The rest of the longest head is the flags, the dot and the count of no marks.
+    /// The most bytes of `losers`: the longest head, minus 11 bytes for the flags, the dot and a mark count of zero.
     static let loserBytesMax = 4095 - 11
 
     private static let flagSet: UInt8 = 1

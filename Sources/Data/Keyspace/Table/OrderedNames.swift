@@ -18,7 +18,7 @@ public final class OrderedNames {
     fileprivate var unreadPosition: UInt64? = 0
 
     private static let leafNamesMax = 256
-    /// An array's header, the allocator's overhead, and the place in a leaf.
+    /// The overhead of a name: its array's header, the allocator's overhead, and its slot in a leaf.
     private static let bytesPerName = 60
 
     fileprivate var footprintBytes: Int { nameBytes + count * Self.bytesPerName }
@@ -110,7 +110,7 @@ extension Partition {
     /// slice of that work, and the result may be incomplete.
     public mutating func orderedNames(database: Int, bucketsMax: Int = .max) -> OrderedNames {
         if let names, names.database == database, names.unreadPosition == nil { return names }
-        // The rollback of a FLUSHDB would restore keys that this index lacks.
+        // An index built after a drafted FLUSHDB is not kept, because a rollback would restore keys that it lacks.
         let isKept = draftedFlushes.first == Chain.end
         let built = names.flatMap { isKept && $0.database == database ? $0 : nil } ?? OrderedNames(database: database)
         for _ in 0..<bucketsMax {

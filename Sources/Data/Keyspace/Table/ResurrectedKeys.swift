@@ -11,7 +11,7 @@ import A2CRDT
 struct ResurrectedKeys {
     private struct Span {
         var first = Stamp.distantFuture
-        /// The latest remove before the latest of its returns.
+        /// The latest remove that had been applied when the last of this span's keys was recreated.
         var removal = Stamp.zero
     }
 
@@ -20,7 +20,7 @@ struct ResurrectedKeys {
     private var former = Span()
     private var present = Span()
 
-    /// The stamp that applies to all such keys.
+    /// The stamp with which resurrected keys are exported.
     var raised: Stamp { max(former.removal, present.removal) }
 
     /// The current write has removed a key entirely.
@@ -61,7 +61,7 @@ struct ResurrectedKeys {
     /// Keys with stamps from this one on were kept, but the latest remove may cover writes to them that never arrived.
     mutating func noteKept(from stamp: Stamp) { noteInsert(stamp) }
 
-    /// Whether a key with this stamp may be such a key.
+    /// Whether a key with this stamp may be a resurrected key.
     @inline(__always)
     func mayContain(_ stamp: Stamp) -> Bool { stamp >= min(former.first, present.first) && stamp < raised }
 

@@ -67,7 +67,7 @@ extension SpentResets.Reset {
             var counter = entry.kind == .counter && !handle.isKeptUnsettled ? CompactCounter(entry) : nil
             counter?.dropReset(dot)
             if var counter, counter.store(at: position, for: handle) {
-                // The compact forms do not look at the clock.
+                // Restore the gone flag, because storing a compact counter does not check its expiry.
                 if hasExpired, let stored = handle.slot?.entry { table.pointee.setGone(stored, true) }
                 return
             }
@@ -91,8 +91,8 @@ extension CausalState {
         if author == replica { return hasAllOwnWrites && dot <= latestOwnStamp }
         // The increments that it removes may still be in flight.
         guard receiver.versions.covers(dot) else { return false }
-        // Heartbeats give the progress of an author that writes nothing here. Its frames also cover an unreachable
-        // member's writes after that member's last fence.
+        // Heartbeats give the progress of an author that writes nothing here. The dependencies of the author's frames
+        // also cover an unreachable member's writes after that member's last fence.
         let announced = members.applied(by: author)
         let told = dependencyChain.last(of: author).map { dependencyChain.origins[$0].versions } ?? VersionVector()
         func isApplied(upTo latest: Stamp) -> Bool {

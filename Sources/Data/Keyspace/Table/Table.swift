@@ -282,7 +282,8 @@ struct Table: ~Copyable {
 
     private static func allocate(_ count: Int, _ pages: PageSource) -> UnsafeMutableRawPointer {
         let bytes = count * Bucket.bytes
-        // An opened collection allocates one bucket for its marks, and an aligned allocation takes several times as long.
+        // A single bucket is not aligned to a cache line: every opened collection allocates one for its marks, and an
+        // aligned allocation takes several times as long.
         let buckets =
             bytes >= 4096
             ? pages.allocate(bytes)

@@ -49,7 +49,7 @@ struct WaitingCounters {
         var counters: [Entry] = []
         line.removeAll { place in
             if let owner = place.owner(in: partition.tables), owner.isClosed {
-                // A closed collection's entry has the flag of the marks.
+                // In a closed collection, the key's entry carries the `waits` flag of the lifetime marks.
                 guard owner.waits, place.hash == partition.tables[0].deadlineHash else { return true }
                 owner.waits = false
                 counters.append(owner)
@@ -233,7 +233,8 @@ extension WaitingCounters.Place {
 }
 
 extension CompactCounter {
-    /// Makes a blank counter the entry's plain number. Returns false if the value is not a number.
+    /// Loads the entry's plain number into this counter, which must be blank. Returns false if the value is not a
+    /// number.
     mutating func take(plain entry: Entry, isSettled: Bool) -> Bool {
         guard let number = entry.kind == .integer ? entry.integer : entry.inlineBytes.canonicalInteger else {
             return false
@@ -290,7 +291,8 @@ extension CompactCounter {
         }
     }
 
-    /// The same from a general state. Returns false, with nothing changed, if the sum does not fit.
+    /// Like `store(shown:at:for:)`, but computes the visible value. Returns false, with nothing changed, if it
+    /// overflows.
     mutating func store(at position: SlotPosition?, for handle: KeyHandle) -> Bool {
         guard let shown else { return false }
         store(shown: shown, at: position, for: handle)

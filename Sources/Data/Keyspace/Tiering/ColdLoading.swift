@@ -1,15 +1,16 @@
 /// Brings cold values back. A load is not a write: it changes no stamp and announces nothing.
 ///
 /// A load first *borrows* the value, and keeps the stub and the record. At the end of the command or frame the value
-/// either stays, or gives way to the stub again. It stays if it may have been written, or if it was read before, since
-/// the `SpillHand` last passed it. So a scan displaces no hot key and writes nothing to the disk.
+/// either stays in memory, or the stub replaces it again. It stays if it may have been written, or if this is at least
+/// its second read since the `SpillHand` last passed it. So a scan displaces no hot key and writes nothing to the disk.
 import A2Base
 import A2CRDT
 
 /// A partition's part of the tier.
 struct ColdKeys {
     struct BorrowedString {
-        /// In no table. It stays allocated, so that views of the key's name stay valid.
+        /// The stub that the loaded string has replaced in its table. It stays allocated, so that views of the key's
+        /// name stay valid.
         let stub: Entry
         let database: Int
         let hash: UInt64
@@ -115,7 +116,7 @@ extension Partition {
         collection.packLooseCells(&self)
         collection.updateOrder(&ownedBytes)
         collection.pointee.awaitsSharing = false
-        // A flush opens collections that are in no database any more.
+        // The position is nil during a flush, which opens collections that are no longer in any database.
         let position = tables[database].find(hash(of: owner.key)) { $0.address == owner.address }
         collection.pointee.loan = position?.isPassedOver == false ? .repeatedRead : .firstRead
         position?.point(at: owner)
@@ -195,7 +196,7 @@ extension UnsafeMutablePointer<Collection> {
     func keepBorrowed(_ partition: inout Partition) {
         partition.releaseRecord(of: Stub(pointee.owner))
         pointee.loan = .none
-        // A document keeps its stray edits while it is on disk.
+        // Stray edits are not removed while a document is on disk, so schedule a search for them now.
         if pointee.type.hasRootCell, !partition.isStandalone {
             partition.collections.strayEdits.noteFrame(in: self, isOwn: false)
         }

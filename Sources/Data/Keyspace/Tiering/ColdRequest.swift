@@ -5,11 +5,11 @@ import A2CRDT
 
 /// How much of a key's value is needed.
 public enum ValueNeed: Sendable {
-    /// The stub has the key's existence, type and deadline.
+    /// The value is not read: the stub has the key's existence, type and deadline.
     case none
     /// A local write replaces or deletes the key.
     case toReplace
-    /// A peer's write does.
+    /// A peer's write replaces or deletes the key.
     case toMergeRemoval
     case whole
 }

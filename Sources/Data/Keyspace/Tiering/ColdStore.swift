@@ -43,7 +43,7 @@ public final class ColdStore: Sendable {
     }
 
     let operations: Operations
-    /// The key under which stubs have the fingerprints of their values.
+    /// The hash key of the value fingerprints that stubs store.
     let fingerprintKey: (UInt64, UInt64)
     let recordBytesMax: Int
     /// For tests: every eligible key, however small, is spilled after every command and frame.
@@ -98,7 +98,7 @@ public final class ColdFetch: Sendable {
 
 public struct TierStatistics: Equatable, Sendable {
     public var recordCount = 0
-    /// The bytes of those records, and the most that the store takes.
+    /// The total size of the live records. `liveBytesMax` is the store's limit for it.
     public var liveBytes = 0
     public var liveBytesMax = 0
     public var fileBytes = 0

@@ -11,7 +11,7 @@ public struct DeferredColdKeys: Sendable {
         let database: UInt8
     }
 
-    /// While the walk takes them, the next is the last.
+    /// The deferred keys. Once sorted, they are in reverse order, so that the next one to take is the last.
     private var keys: [Key] = []
     private var isSorted = false
     private let countMax: Int
@@ -20,7 +20,7 @@ public struct DeferredColdKeys: Sendable {
     public init(countMax: Int = 16384) { self.countMax = workLimit(countMax, small: 8) }
 
     public var isEmpty: Bool { keys.isEmpty }
-    /// The walk has to take all keys before it adds more.
+    /// Whether the walk must take all deferred keys before it adds more.
     public var isDue: Bool { isSorted || keys.count >= countMax }
 
     mutating func add(_ stub: Entry, database: Int, in partition: UnsafeMutablePointer<Partition>) {

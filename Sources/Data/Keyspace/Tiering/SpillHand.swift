@@ -7,13 +7,13 @@ import A2CRDT
 
 struct SpillHand {
     fileprivate var position = TablePosition()
-    /// Of the round under way.
+    /// The totals of the current round.
     fileprivate var eligibleCount = 0
     fileprivate var eligibleBytes = 0
     fileprivate var unsettledBytes = 0
-    /// Set after a round that found nothing eligible, until a step finds something.
+    /// Pauses the hand. Set after a round that found nothing eligible, until a step finds something.
     fileprivate var rest: (untilMilliseconds: Int64, usedBytes: Int)?
-    /// Of the last round.
+    /// The memory that the last round found it could not spill.
     fileprivate var ineligible = IneligibleMemory()
     fileprivate var reported = IneligibleMemory()
     /// When the last round ended, and the partition's memory then.
@@ -29,8 +29,8 @@ public struct IneligibleMemory {
 
 /// Chooses and spills keys in any number of partitions. It belongs to one thread.
 public struct SpillSampler {
-    /// The recent mean of `AccessClock.coldness` for the coldest key of a sample, times `smoothing`. It protects the
-    /// hot keys of a partition that has no others left.
+    /// The recent mean of `AccessClock.coldness` for the coldest key of a sample, times `smoothing`. Keys less than
+    /// half as cold as this mean are not spilled, which protects a partition that has only hot keys left.
     private var scaledColdness = 0
     private var candidates: [(position: SlotPosition, database: Int, coldness: Int)] = []
 
@@ -39,9 +39,10 @@ public struct SpillSampler {
     private static var sampleCount: Int { 16 }
     private static var bucketsPerStep: Int { 64 }
     private static var smoothing: Int { 16 }
-    /// Keys also become eligible without growth, when their histories settle.
+    /// The pause after a round that found nothing to spill. It is limited because keys also become eligible without any
+    /// growth, when their histories settle.
     private static var restMilliseconds: Int64 { 5000 }
-    /// Writers may be waiting for that.
+    /// The shorter pause while values are waiting to settle, because writers may be waiting for their memory.
     private static var restWhileSettlingMilliseconds: Int64 { 500 }
 
     public init() {}
@@ -73,7 +74,8 @@ public struct SpillSampler {
         return true
     }
 
-    /// One slice of a round that spills nothing. It keeps the figure of the ineligible memory true while there is room.
+    /// One slice of a round that only measures. It keeps the count of ineligible memory current while nothing has to be
+    /// spilled.
     public static func measure(_ partition: UnsafeMutablePointer<Partition>, _ context: borrowing ExecutionContext) {
         guard let store = partition.pointee.pages.coldStore, partition.pointee.draftStamp.isZero else { return }
         let hand = partition.pointee.cold.hand
@@ -152,7 +154,7 @@ private struct SpillRule {
         return values.first { $0.address != entry.address } == nil ? bytes : nil
     }
 
-    /// Zero if the value would have to stay after settling too.
+    /// The memory of a value that will become eligible once it has settled; zero if it would stay ineligible even then.
     func unsettledBytes(ofIneligible entry: Entry) -> Int {
         guard entry.kind == .general, !entry.isGone else { return 0 }
         let bytes = entry.general.takeUnretainedValue().state.cell.bases.first?.value.count ?? 0
@@ -269,7 +271,7 @@ extension Partition {
 }
 
 extension Entry {
-    /// Returns the stub, without the number and the length of the record.
+    /// Encodes the value into `record`. Returns its stub, in which the caller must set the record's number and length.
     fileprivate func encodeRecord(database: Int, fingerprintKey: (UInt64, UInt64), into record: inout ByteBuffer)
         -> Stub
     {

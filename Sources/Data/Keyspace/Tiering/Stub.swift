@@ -57,7 +57,7 @@ struct Stub {
         start.storeBytes(of: fingerprint, toByteOffset: 16, as: UInt128.self)
     }
 
-    /// Lends the images of the record.
+    /// Reads the record, and visits each of its entry images. An image is valid only in `body`.
     func forEachImage(in store: ColdStore?, _ body: (Entry) -> Void) {
         guard let words = store?.operations.read(id), words.count * 8 == recordBytes else {
             preconditionFailure("a stub whose record has another length")
@@ -147,7 +147,7 @@ extension Entry {
         return entry
     }
 
-    /// Lends the cells of a stub's value, and installs nothing.
+    /// Reads a stub's value from the tier and visits its cells as temporary entries. The key stays cold.
     @inline(never)
     func forEachColdCell(database: Int, in store: ColdStore?, _ body: (CellPlace, Entry) -> Void) {
         var place = CellPlace(database: database, key: key, type: valueType, part: .element)

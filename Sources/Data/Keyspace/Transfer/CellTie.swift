@@ -19,7 +19,7 @@ public struct CellTie: Equatable, Sendable {
 
     private static let excerptBytesMax = 200
 
-    /// Nil if both copies show the same, before any deadline and at `unixMilliseconds`.
+    /// Nil if both copies show the same value and deadline, both before anything has expired and at `unixMilliseconds`.
     public init?(at place: CellPlace, own: KeyState, theirs: KeyState, unixMilliseconds: Int64) {
         func shown(_ state: KeyState, at time: Int64) -> Copy {
             Copy(excerpt: state.visible(place, at: time), deadlineMilliseconds: state.deadline(at: time))

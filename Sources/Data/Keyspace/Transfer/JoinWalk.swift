@@ -32,16 +32,17 @@ public final class JoinWalk {
     private var keptFrom = Stamp.distantFuture
     /// Clients' writes during the walk are later than this.
     private var start = Stamp.zero
-    /// For strings and small collections.
+    /// The differences found so far in strings and small collections.
     private var differences = JoinDifferences()
-    /// The cold strings among them, which `finish` loads.
+    /// The differing strings whose values are in the tier. `finish` loads them.
     public private(set) var coldStrings: ColdRequest
     private var keyNames = SharedKeyNames()
     private var collections: [DatabaseKey: JoinedCollection] = [:]
     /// Caches the last lookup, because the cells of a collection are consecutive.
     private var recent: (key: DatabaseKey, collection: JoinedCollection?)?
 
-    /// The memory of the names and differences so far. The caller asks for it after each step.
+    /// The memory that the name hashes and the differences take so far. After each step the caller requests a grant for
+    /// it.
     public private(set) var workingBytes: Int
 
     /// An upper bound of `workingBytes` before the first step. It reads the whole state.
@@ -51,7 +52,7 @@ public final class JoinWalk {
         return count * bytesPerName
     }
 
-    /// While the set grows, it has two tables.
+    /// The memory for each name hash. It allows for the two tables that the set has while it grows.
     private static var bytesPerName: Int { 32 }
 
     /// Parses the state, which needs no partition lock. The bytes must outlive the walk. Nil if they are malformed.
@@ -89,7 +90,7 @@ public final class JoinWalk {
         self.document = document
         self.names = names
         workingBytes = names.count * Self.bytesPerName
-        // A staged collection would bypass the quarantine.
+        // With a quarantine no collection is staged, because staged cells would bypass it.
         self.sizes = partition.pointee.quarantine == nil ? sizes : [:]
         self.partition = partition
         self.largeCellsMin = largeCellsMin
@@ -176,7 +177,7 @@ public final class JoinWalk {
         if !place.isInCollection { coldStrings.add(place.key, database: place.database, need: .whole, in: partition) }
     }
 
-    /// Whether the join of the two is exactly the sender's cell.
+    /// Whether joining the sender's cell `plain` with the local cell `own` gives exactly the sender's cell.
     private func replaces(_ plain: PlainEntry, _ own: Entry?, _ slice: StateSlice) -> Bool {
         if known.covers(plain.stamp) { return false }
         guard let own else { return true }

@@ -10,7 +10,7 @@ import A2CRDT
 public struct KeyCopy: Sendable {
     public struct Cell: Sendable {
         public var name: [UInt8]
-        /// Nil for one that does not exist.
+        /// Nil for a cell that does not exist.
         var value: [UInt8]?
         var deadline: Int64?
     }
@@ -18,7 +18,8 @@ public struct KeyCopy: Sendable {
     public enum Kind: UInt8, Sendable {
         /// Replaces the key.
         case whole
-        /// Both need the collection that the earlier copies have built.
+        /// A further slice of a collection, or its changed elements. Both need the collection that earlier copies
+        /// built.
         case furtherSlice, changes
     }
 

@@ -140,7 +140,7 @@ extension Fingerprint {
         if place.isInCollection { combine(string: place.element) }
     }
 
-    /// All of the place but the element's name.
+    /// Adds everything that identifies the cell, except the name of its element, to the fingerprint.
     @inline(always)
     mutating func combine(keyOf place: CellPlace) {
         combine(UInt64(place.database))

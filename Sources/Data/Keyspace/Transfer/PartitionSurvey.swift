@@ -25,7 +25,7 @@ public struct PartitionSurvey {
     public private(set) var ranges: [UInt32] = []
     /// As `KeyStates.write` writes them.
     public private(set) var states: [UInt8] = []
-    /// The work so far: buckets, cells, and 256 bytes of a large value count one each.
+    /// The work so far, in steps. A bucket, a cell, and each 256 bytes of a large value count as one step.
     public private(set) var stepCount = 0
 
     private let subject: Subject

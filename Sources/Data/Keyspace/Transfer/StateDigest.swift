@@ -84,7 +84,8 @@ public struct StateDigest: Equatable, Sendable {
         guard reader.isValid else { throw .malformed }
     }
 
-    /// The next fields of the open key. Their fingerprints have the same beginning, which is computed once.
+    /// Adds the short fields that follow `first` in the same hash. The key's part of their fingerprints is computed
+    /// once.
     private mutating func addFields(after first: CellPlace, _ reader: inout ByteReader) {
         var beginning = Fingerprint(key: (key0, key1))
         beginning.combine(keyOf: first)
@@ -135,7 +136,7 @@ struct KeySum: Equatable, Sendable {
     private(set) var name: [UInt8] = []
     private(set) var type = ValueType.string
     private(set) var sum: UInt128 = 0
-    /// Without the cell of a collection's deadline.
+    /// The number of elements. The cell that holds a collection's deadline is not counted.
     private(set) var cellCount = 0
     private(set) var deadline: Int64?
     private var exists = false
@@ -164,7 +165,7 @@ struct KeySum: Equatable, Sendable {
         exists = exists || stub.cellCount > 0
     }
 
-    /// `deadline`: that of a string, or the value of the cell of a collection's deadline.
+    /// Adds one cell. `deadline` is the expiry time of a string, or the value of a collection's deadline cell.
     mutating func add(_ fingerprint: UInt128, _ place: CellPlace, deadline: Int64?) {
         sum &+= fingerprint
         if place.part == .element { cellCount += 1 }

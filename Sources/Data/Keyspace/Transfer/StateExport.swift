@@ -83,7 +83,8 @@ public struct StateExport: Sendable {
         head.encode(to: &out)
     }
 
-    /// The receiver's lowest coverage among the replicas for which this node has newer writes.
+    /// The stamp after which the receiver may lack writes: its lowest coverage among the replicas for which this node
+    /// has newer writes.
     private func firstNews(_ versions: VersionVector) -> Stamp {
         var lowest = Stamp.distantFuture
         for stamp in versions.stamps {
@@ -190,7 +191,8 @@ public struct StateExport: Sendable {
         }
     }
 
-    /// A small hash. Most of its fields need no entry, and have the form that `shortField` reads.
+    /// Writes a small, packed hash. Most fields are written without unpacking them, in the form that `shortField`
+    /// reads.
     private func write(
         _ hash: ClosedCollection, database: Int, partition: UnsafeMutablePointer<Partition>, to out: inout ByteBuffer
     ) {
@@ -198,7 +200,7 @@ public struct StateExport: Sendable {
         hash.withMarks { write($0, at: place, partition: partition, to: &out) }
         place.part = .element
         let cells = NamedBytes(closed: hash.parts.cells, entryStamp: hash.owner.stamp, hasValues: true)
-        // The short form of a place refers to the previous one, which an omitted cell does not have.
+        // The short form refers to the previous cell's key, so it can only follow a field that was written in full.
         var followsField = false
         cells.forEachOffset { offset in
             let cell = cells.cell(at: offset, cells.bytes)
@@ -293,7 +295,7 @@ extension StateHead {
 }
 
 extension ByteBuffer {
-    /// A plain field with a text, of the same hash as the previous place.
+    /// Appends a plain text field in the short form. The previous cell must belong to the same hash.
     @inline(always)
     fileprivate mutating func append(field: PackedCell) {
         reserve(field.name.count &+ field.text.count &+ 32)

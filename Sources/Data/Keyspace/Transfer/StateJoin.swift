@@ -15,8 +15,9 @@ public enum StateJoinOutcome: Equatable, Sendable {
 }
 
 extension StateContext {
-    /// Fences do not count here. A restored backup can hold a write that the whole cluster had lost, below a later fence.
-    /// Joining its state makes the version vectors equal, which lets anti-entropy find and repair the keys that differ.
+    /// Whether every write of `other` has been applied here, by version vectors alone. Fences do not count, because a
+    /// restored backup can hold a write that the whole cluster had lost, below a later fence. Joining its state makes
+    /// the version vectors equal, which lets anti-entropy find and repair the keys that differ.
     func hasApplied(_ other: StateContext) -> Bool { versions.covers(other.versions) }
 }
 

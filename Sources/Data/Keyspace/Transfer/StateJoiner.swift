@@ -8,7 +8,7 @@ struct StateJoiner {
     /// The local causal context before the join.
     let known: StateContext
     private(set) var keysChanged = 0
-    /// The highest cut that anything joined may have been settled at.
+    /// The highest settle cut of the slices joined so far. Their cells may have been settled up to it.
     private(set) var settledUpTo = Stamp.zero
     /// The lowest stamp of a key that stays unchanged although the sender's differs. The sender may have removed writes
     /// that never arrived here, and the key shows no trace of that.
@@ -184,8 +184,9 @@ struct StateJoiner {
         }
     }
 
-    /// A sender raises the stamps of all cells in its range of `ResurrectedKeys`. Kept in each cell, that would take three
-    /// times the sender's memory until the stamp is stable, so the local range takes it over.
+    /// Undoes the sender's raising of a cell's stamp, which it does for all cells in its range of `ResurrectedKeys`.
+    /// Storing the raised stamp in each cell would take three times the sender's memory until the stamp is stable, so
+    /// the local `ResurrectedKeys` records it instead.
     private func unraised(_ state: KeyState) -> KeyState {
         guard !partition.pointee.isStandalone, state.modified > partition.pointee.settleCut, let plain = state.unraised
         else { return state }
@@ -199,7 +200,7 @@ struct StateJoiner {
         for stamp in stamps.stamps where !head.context.versions.covers(stamp) { seenAhead.advance(to: stamp) }
     }
 
-    /// Returns false for a cell of a dropped key.
+    /// Notes the cell's name before it is joined. Returns false if the quarantine drops its key.
     private mutating func begin(_ place: CellPlace, modified: Stamp) -> Bool {
         if keepsNames { names.insert(StateExport.nameHash(place, salt: head.salt)) }
         if partition.pointee.quarantine?.drops(place, modified: modified) == true { return false }
@@ -220,7 +221,7 @@ struct StateJoiner {
         }
     }
 
-    /// The same for an element that need not be unpacked.
+    /// The fast path for an element of a packed collection, which stays packed. Returns false if it does not apply.
     private mutating func joinsPacked(
         _ entry: PlainEntry, _ collection: UnsafeMutablePointer<Collection>, _ rule: StateJoin
     ) -> Bool {

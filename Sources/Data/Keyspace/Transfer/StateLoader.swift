@@ -8,7 +8,7 @@ public struct StateLoader {
     private let partition: UnsafeMutablePointer<Partition>
     /// The encoded head, which makes each piece a state that can be validated by itself.
     private var head: [UInt8] = []
-    /// Nil for a state that began before the first write.
+    /// Nil before the first piece, and if the sender had applied no write when it began the state.
     private(set) var joiner: StateJoiner?
     /// As in `StateDocument`, for the pieces so far.
     private(set) var latestWrite = Stamp.zero
@@ -21,10 +21,10 @@ public struct StateLoader {
         self.partition = partition
     }
 
-    /// False before the first piece, and for a state that began before the first write.
+    /// False before the first piece, and if the sender had applied no write when it began the state.
     public var hasWrites: Bool { joiner != nil }
 
-    /// Necessary, but not sufficient.
+    /// Whether the last byte is the tag that ends a slice. A piece that is cut within a slice can pass by chance.
     public static func endsWithSlice(_ piece: ByteView) -> Bool { piece.raw.last == StateExport.Tag.endOfSlice }
 
     /// The first piece begins with the head.

@@ -24,7 +24,7 @@ final class WrittenKeys {
     fileprivate var hashes: Set<UInt64> = []
 
     private static let keysMax = 1 << 15
-    /// Reading more would keep the partition locked for long.
+    /// The most records of one frame whose keys are noted. Reading more would keep the partition locked for long.
     private static let recordsPerFrameMax = 1 << 14
 
     fileprivate init(_ buckets: KeyBuckets, invalidations: Int) {

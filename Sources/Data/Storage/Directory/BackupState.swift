@@ -1,16 +1,16 @@
-/// The file in which a data directory records where its backups have got to. A copy of the directory has the same, so
-/// the backups show when two machines continue from one point.
+/// The file in which a data directory records the progress of its backups. A copy of the directory has the same file,
+/// so the backups reveal when two machines continue from one point.
 import A2Base
 import A2OS
 
 public enum BackupState: Equatable, Sendable {
-    /// The directory was made from a snapshot of a cluster that may still run, and has that cluster's schedule. It sends
-    /// nothing while the request for a backup is still this one.
+    /// The directory was made from a snapshot of a cluster that may still run, and has that cluster's backup schedule.
+    /// It sends no backup until the cluster's backup request differs from `request`.
     case held(request: String)
-    /// Written before each shipment, so the store never has more of this backup.
+    /// Backup `id` is being sent. This is saved before each shipment, so the store has at most `shipmentCount` of them.
     case sending(id: String, shipmentCount: Int)
-    /// The same, but the directory has since been rolled back or repaired. Its log lacks writes of the time after that
-    /// shipment, so the next backup must not claim that time.
+    /// Like `sending`, but the directory has since been rolled back or repaired. Its log lacks writes made after the
+    /// last shipment, so the next backup must not claim to cover that time.
     case interrupted(id: String, shipmentCount: Int)
 
     public static let fileName = "backup"

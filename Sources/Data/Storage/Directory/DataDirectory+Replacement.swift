@@ -35,12 +35,12 @@ extension DataDirectory {
         try finishReplacement(in: path, on: disk)
     }
 
-    /// Whether the name in the directory is only what a replacement has left before its new state was complete.
+    /// Whether `name` is the folder of a replacement that was interrupted before its new state was complete.
     public static func isUnfinishedReplacement(_ name: String, in path: String, on disk: any Disk) -> Bool {
         name == FileNames.restoring && (try? disk.exists(FileNames.identity, in: FileNames.join(path, name))) == false
     }
 
-    /// Whether a replacement is past its second step. `names` are those in the directory.
+    /// Whether a replacement has removed the old identity (step 2), so that it must be finished. `names` lists `path`.
     static func hasCommittedReplacement(_ path: String, names: [String], on disk: any Disk) throws(StorageError) -> Bool
     {
         if names.contains(FileNames.identity) { return false }
@@ -49,7 +49,8 @@ extension DataDirectory {
         return try disk.exists(FileNames.identity, in: FileNames.join(path, FileNames.restoring))
     }
 
-    /// Call under the lock. Beside an identity, what a replacement has left is of no use and is removed.
+    /// Finishes an interrupted replacement, or removes its leftovers if the directory has an identity. The caller holds
+    /// the directory's lock.
     static func finishReplacement(in path: String, on disk: any Disk) throws(StorageError) {
         let names = try disk.list(path)
         guard names.contains(FileNames.restoring) || names.contains(FileNames.restored) else { return }
@@ -73,14 +74,15 @@ extension DataDirectory {
         try remove([FileNames.restored], in: path, on: disk)
     }
 
-    /// The identity goes first, because it would mark the rest as complete.
+    /// Removes the folder with the new state. Its identity is removed first, because it marks the rest as complete.
     private static func removeDraft(in path: String, on disk: any Disk) throws(StorageError) {
         guard try disk.exists(FileNames.restoring, in: path) else { return }
         try remove([FileNames.identity], in: FileNames.join(path, FileNames.restoring), on: disk)
         try remove([FileNames.restoring], in: path, on: disk)
     }
 
-    /// A folder may be on another volume, or belong to another user. That has to show while the old state is whole.
+    /// Tests that files can be moved into each existing folder, which may be on another volume or belong to another
+    /// user. Such a failure must occur while the old state is still intact.
     private static func checkMoves(from draft: String, to path: String, on disk: any Disk) throws(StorageError) {
         let probe = "probe" + FileNames.besideSuffix
         let present = try disk.list(path)
@@ -98,7 +100,7 @@ extension DataDirectory {
         }
     }
 
-    /// A folder that exists gets the contents of its namesake, because it may be a link or a mount point.
+    /// Moves files and folders. An existing folder is filled, not replaced, because it may be a link or a mount point.
     private static func move(_ names: [String], from source: String, to target: String, on disk: any Disk)
         throws(StorageError)
     {

@@ -22,7 +22,8 @@ extension DataDirectory {
         if end > start { throw StorageError(.missing, logPath, "the log before position \(end) is missing") }
     }
 
-    /// Through a mapping, an unreadable sector would end the process.
+    /// Reads the whole file from the device; returns false if `goesOn` stopped it. The file is not mapped, because an
+    /// unreadable sector would then end the process.
     private borrowing func readBack(_ path: String, _ goesOn: () -> Bool) throws(StorageError) -> Bool {
         let file = try disk.open(path, for: .reading, permissions: 0)
         defer { disk.close(file) }

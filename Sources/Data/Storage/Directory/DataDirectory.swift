@@ -20,7 +20,7 @@ public struct DataDirectory: ~Copyable {
     public enum Use: Sendable {
         /// Exclusive: creates missing files and removes those left by a crash.
         case serving(processIdentifier: Int)
-        /// While no node serves from it.
+        /// For reading while no node serves from the directory.
         case reading
         /// Without a lock, so the files may be changing.
         case watching
@@ -146,7 +146,7 @@ public struct DataDirectory: ~Copyable {
             }
             try disk.truncate(file, to: 0, path: lockPath)
             try Array("\(processIdentifier)\n".utf8).withView { (text) throws(StorageError) in
-                // The id serves only a message, and a node must start on a full disk.
+                // The process id is only used in an error message, and a node must be able to start on a full disk.
                 do throws(StorageError) { try disk.writeAll(text, to: file, at: 0, path: lockPath) } catch {
                     if !error.isFull { throw error }
                 }
@@ -198,7 +198,7 @@ public struct DataDirectory: ~Copyable {
         for name in names where name.hasSuffix(FileNames.besideSuffix) {
             try disk.remove(FileNames.join(path, name))
         }
-        // Done here, not when the directory is made, because a start may have failed in between.
+        // Sync the parent here, not when the directory is created, because an earlier start may have failed in between.
         if isNew {
             try disk.syncDirectory(FileNames.parent(of: path))
             try Manifest().write(FileNames.join(path, FileNames.manifest), in: path, on: disk)

@@ -36,7 +36,7 @@ public struct Identity: Equatable, Sendable {
     public var members: [UInt8] = []
     /// The runs of this node and of its peers, in their own encoding.
     public var runs: [UInt8] = []
-    /// No file of the directory has a higher one.
+    /// No file of the directory has a higher format level.
     public var formatLevel = FormatLevel.base
 
     public init(owner: LogOwner, clusterName: String) {
@@ -69,7 +69,7 @@ public struct Identity: Equatable, Sendable {
 }
 
 public struct IdentityFile: ~Copyable {
-    /// The owner may replace it by another view of the same files.
+    /// The owner of this value may substitute another `Disk` that accesses the same files.
     public var disk: any Disk
     private let path: String
     private let directory: String

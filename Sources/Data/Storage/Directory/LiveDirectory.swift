@@ -11,7 +11,7 @@ public struct LiveDirectory {
         public let path: String
         /// The part that is new since the previous listing.
         public let range: Range<Int>
-        /// Set for a file that may have changed by the time it is read.
+        /// The contents at the time of listing, for a file that may change before it is read. Nil for other files.
         public var contents: [UInt8]?
     }
 
@@ -30,26 +30,28 @@ public struct LiveDirectory {
     private let root: String
     private let disk = SystemDisk()
     private let sinceUnixMilliseconds: Int64
-    /// By folder, which is empty or ends with a slash.
+    /// The cursor of each log, by the relative path of its folder. That path is empty or ends with a slash.
     private var cursors: [String: Cursor] = [:]
     private let isForBackup: Bool
     private var reachesBack = false
     /// The keyspaces that the last listing has covered.
     public private(set) var listedKeyspaces: [KeyspaceID] = []
-    /// Those that are new since the listing before it, and whose history no longer reaches back to their beginning.
+    /// The keyspaces that are new in the last listing, and whose history no longer reaches back to their beginning.
     public private(set) var shortenedKeyspaces: [KeyspaceID] = []
-    /// Those that have a retired folder, of which nothing more is needed after the last listing.
+    /// The keyspaces that have a retired folder, from which nothing more is needed after the last listing.
     public private(set) var retiredKeyspaces: [KeyspaceID] = []
     /// The keyspaces whose files are read from a retired folder.
     private var relocated: Set<KeyspaceID> = []
 
-    /// Between this node's clock, which dates a keyspace's snapshot, and the owner's, which dates the entries.
+    /// The allowed skew between this node's clock, which dates a keyspace's snapshots, and the clock of the keyspace's
+    /// owner, which dates its entries.
     public static let skewMillisecondsMax: Int64 = 120_000
 
     /// How much of a log is in memory at once while its end is sought.
     private static var pieceBytes: Int { 1 << 20 }
 
-    /// With the default time, the copy has only what a restart would need. A backup also follows retired folders.
+    /// The copy includes the history since `sinceUnixMilliseconds`; by default, only what a restart would need. With
+    /// `isForBackup`, the retired folders of removed keyspaces are read too.
     public init(_ path: String, sinceUnixMilliseconds: Int64 = .max, isForBackup: Bool = false) {
         root = path + "/"
         self.sinceUnixMilliseconds = max(sinceUnixMilliseconds, 1)
@@ -63,8 +65,8 @@ public struct LiveDirectory {
             uniqueKeysWithValues: present.map { ($0.description, cursors[Self.folder($0)]?.snapshotNumbers.last ?? 0) })
     }
 
-    /// Whether the first listing has all history since its time, at which `keyspaceSnapshots` were these. A keyspace that
-    /// they lack may have begun since, and so is needed from its beginning.
+    /// Whether the first listing has all history since `sinceUnixMilliseconds`. `snapshots` is the value that
+    /// `keyspaceSnapshots` had then. A keyspace that is not in it may be newer, and so is needed from its beginning.
     public func hasHistory(since snapshots: [String: UInt64]) -> Bool {
         let unknown = listedKeyspaces.map { ($0.description, UInt64(0)) }
         return reachesBack
@@ -144,7 +146,7 @@ public struct LiveDirectory {
 
     private static func folder(_ keyspace: KeyspaceID) -> String { "\(StrongPaths.rootName)/\(keyspace)/" }
 
-    /// The full path of a file. With `isRetired`, that which it has once its keyspace has been removed.
+    /// The full path of a file. With `isRetired`, the path that it has after its keyspace has been removed.
     private func location(_ path: String, isRetired: Bool = false) -> String {
         let folder = path.prefix(StrongPaths.rootName.count + 17)
         guard path.hasPrefix(StrongPaths.rootName + "/"),
@@ -345,7 +347,7 @@ public struct DirectoryCopy {
         try disk.makeDirectory(path, permissions: FileNames.directoryPermissions)
     }
 
-    /// The offset 0 replaces a file. Any other has to be its end.
+    /// Writes part of a file. Offset 0 creates or replaces the file; any other offset must equal its current length.
     public func write(_ bytes: ByteView, to name: String, at offset: Int) throws(StorageError) {
         guard LiveDirectory.isListable(name) else {
             throw StorageError(.foreign, name, "not a file of a data directory")

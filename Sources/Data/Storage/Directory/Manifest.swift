@@ -13,7 +13,7 @@ public struct SnapshotFacts: Equatable, Sendable {
     /// When the snapshot ended. It holds no later write.
     public var createdUnixMilliseconds: Int64
     public var bytes: UInt64
-    /// The measure of the data, and of the work of writing it.
+    /// The size before compression, which measures both the data and the work of writing it.
     public var uncompressedBytes: UInt64
     public var keys: UInt64
 
@@ -47,7 +47,8 @@ public struct Manifest: Equatable, Sendable {
 
     init() {}
 
-    /// The log is needed from here on. From its beginning where there is no snapshot.
+    /// The position from which the log must be kept. 0 if there is no snapshot, or the history starts from an empty
+    /// node.
     public var logNeededFrom: UInt64 { beganEmptyUnixMilliseconds == nil ? snapshots.first?.start ?? 0 : 0 }
 
     /// Where the log of the newest `count` snapshots begins. Only an undo reads what is older.

@@ -20,12 +20,12 @@ enum Preamble {
         out.append(littleEndian: checksum(out.view.slice(start, 12)))
     }
 
-    /// `version` is that of the first level.
+    /// `version` is the file's version at format level 1. Each later level adds one.
     static func append(_ magic: StaticString, version: UInt32, at level: FormatLevel, to out: inout ByteBuffer) {
         append(magic, version: version + UInt32(level.rawValue) - 1, to: &out)
     }
 
-    /// Returns the file's level. `version` is that of the first level.
+    /// Returns the file's format level. `version` is the file's version at format level 1.
     static func level(
         _ bytes: ByteView, _ magic: StaticString, version: UInt32, upTo readable: FormatLevel, what: StaticString,
         path: String, advice: [String]

@@ -70,7 +70,7 @@ public struct StorageError: Error, Equatable, Sendable {
     /// For a file that a running node has written: it is corrupt or gone, or the device cannot read it.
     public var isUnreadable: Bool { isCorruption || errno == Self.noEntry || errno == Self.inputOutput }
 
-    /// For damage that the node deals with by itself.
+    /// The description without the advice, for damage that the node repairs by itself.
     public var withoutAdvice: String { StorageError(kind, path, at: offset, reason).description }
 
     public static let noEntry: Int32 = 2

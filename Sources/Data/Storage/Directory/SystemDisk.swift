@@ -26,7 +26,7 @@ public struct SystemDisk: Disk, Sendable {
         }
     }
 
-    /// Its calls wait for a descriptor instead of failing. For the files of a node whose errors are final.
+    /// A disk whose calls wait for a free descriptor instead of failing. For files whose I/O errors would end the node.
     public static var awaitingDescriptors: SystemDisk {
         var disk = SystemDisk()
         disk.descriptors = .awaits

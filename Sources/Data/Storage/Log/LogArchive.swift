@@ -10,12 +10,13 @@ public struct LogArchive {
     public struct Start {
         /// The state there holds no later write.
         public let unixMilliseconds: Int64
-        /// The log written during the snapshot, which must be replayed to make it consistent. Empty at the beginning.
+        /// The log written during the snapshot, which must be replayed to make it consistent. Empty if there is no
+        /// snapshot.
         public let walk: Range<UInt64>
         public let uncompressedBytes: Int
         fileprivate let file: (path: String, contents: FileContents)?
 
-        /// Nil at the empty beginning.
+        /// Nil if this start is the empty state at the beginning of the log.
         public func snapshot() throws(StorageError) -> SnapshotReader? {
             guard let file else { return nil }
             return try SnapshotReader(file.contents, path: file.path)

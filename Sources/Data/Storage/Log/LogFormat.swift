@@ -75,7 +75,8 @@ public struct LogOwner: Equatable, Sendable {
         self.incarnation = incarnation
     }
 
-    /// A replica id that implies the node is stored without its low byte, as all were at format level 1.
+    /// If the low byte of the replica id is the node id, it is left out. Format level 1 stored every replica id that
+    /// way.
     func encode(to out: inout ByteBuffer) {
         out.append(littleEndian: node)
         out.append(littleEndian: replica & 255 == node ? replica >> 8 : replica)

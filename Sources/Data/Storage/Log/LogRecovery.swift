@@ -31,8 +31,8 @@ public struct LogFiles: Sendable {
     public let from: UInt64
     public let segments: [LogSegment]
     fileprivate let pieces: [Piece]
-    /// The starts of older segments, which are not needed from `from` on: an older snapshot may need them, or a crash
-    /// undid their removal. An unreadable one counts as starting at 0.
+    /// The start positions of the segments before `from`. They exist because an older snapshot may need them, or
+    /// because a crash undid their removal. An unreadable one counts as starting at 0.
     let older: [OlderSegment]
     fileprivate let syncedPosition: UInt64
 
@@ -41,7 +41,7 @@ public struct LogFiles: Sendable {
         _ directory: borrowing DataDirectory, from position: UInt64, mayChange: Bool = false
     ) throws(StorageError) {
         from = position
-        // Before the segments, so that a running writer cannot move the mark beyond what is read of them.
+        // Read the mark before the segments, so that a running writer cannot move it beyond the data that is read.
         syncedPosition = try SyncMark.read(in: directory.logPath, on: directory.disk)
         let numbers = try Self.numbers(in: directory)
         // From the newest down to the one that contains `position`; older ones are not examined.

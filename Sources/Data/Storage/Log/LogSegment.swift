@@ -123,7 +123,7 @@ public struct LogSegmentScan: Sendable, Equatable {
     public var problem: String?
     /// From `endOffset` to the last byte that is not zero.
     public var strayBytes = 0
-    /// Headers of batches found among them.
+    /// The number of valid batch headers among the stray bytes.
     public var strayHeaders = 0
     /// The highest position that any header, valid or stray, records as durable.
     public var durableSeen: UInt64 = 0

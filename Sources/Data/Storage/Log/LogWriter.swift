@@ -34,7 +34,7 @@ public struct LogWriter: ~Copyable {
         /// The offset of the next batch, and the allocated length.
         var offset: Int
         var capacity: Int
-        /// Everything before has been written, if only with zeros.
+        /// The file has been written up to this offset, if only with zeros.
         var touched: Int
     }
 
@@ -43,12 +43,13 @@ public struct LogWriter: ~Copyable {
         var length: Int
     }
 
-    /// The owner may replace it by another view of the same files.
+    /// The owner of the writer may substitute another `Disk` that accesses the same files.
     public var disk: any Disk
     let directory: String
     var segmentBytes: Int
-    /// For an owner that syncs after every batch. The first write to allocated space makes a sync update the file
-    /// system's journal too. Over pre-written zeros, the sync writes only the batch.
+    /// Whether zeros are written ahead of the log's end; for a caller that syncs after every batch. The first write to
+    /// allocated space makes a sync update the file system's journal too. Over pre-written zeros, the sync writes only
+    /// the batch.
     public var writesAhead = false
     /// Written to the headers of new segments.
     public var owner: LogOwner

@@ -37,7 +37,7 @@ public struct RecoveredLog: Sendable {
     let faults: StorageFaults
 
     public var isEmpty: Bool { segments.isEmpty }
-    /// Where the oldest segment begins that may be read without a gap up to the end.
+    /// The start of the oldest segment from which the log can be read to its end without a gap. Nil without segments.
     public var firstPosition: UInt64? { segments.first?.segment.header.position }
 
     /// Copies the torn tail to a file of its own, and returns its path. After a power failure the sync mark may be

@@ -89,7 +89,7 @@ public struct SnapshotHeader: Equatable, Sendable {
 
 public struct SnapshotFooter: Equatable, Sendable {
     public var partitionCount: UInt32
-    /// Includes the records of the system databases, so it is a check and no figure for users.
+    /// Includes the records of the system databases, so it serves as a consistency check and is not shown to users.
     public var keyCount: UInt64
     /// The digest of the content, computed by the caller.
     public var digest: UInt128

@@ -18,7 +18,7 @@ public struct SnapshotEncoder: ~Copyable {
     private var isFinished = false
     fileprivate var zstd: Zstd?
     fileprivate var savedBytes = 0
-    /// The large blocks since the last one that got smaller.
+    /// How many large blocks in a row compression has not made smaller.
     private var incompressibleCount = 0
 
     public init(_ header: SnapshotHeader, partitionsMax: Int = 1 << 16) {
@@ -63,7 +63,8 @@ public struct SnapshotEncoder: ~Copyable {
         } while done < piece.count
     }
 
-    /// Values that are compressed or encrypted already would cost time for nothing, so only samples of them are tried.
+    /// Returns whether the block was compressed. After 16 large blocks in a row that did not shrink, only every 16th is
+    /// tried, because values that are already compressed or encrypted would cost time for nothing.
     private mutating func compress(_ content: ByteView, into compressed: inout ByteBuffer) -> Bool {
         let isWorthTrying = incompressibleCount < 16 || incompressibleCount % 16 == 0
         let isSmaller = isWorthTrying && zstd?.compress(content, into: &compressed) == true

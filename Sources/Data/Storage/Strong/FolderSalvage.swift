@@ -8,7 +8,7 @@ import A2Consensus
 struct FolderSalvage {
     /// Nil if the voter may have made promises that it no longer knows.
     private(set) var voter: VoterID?
-    /// For the new folder, before its log is written. It names a snapshot of the old folder.
+    /// The checkpoint for the new folder, before its log is written. It names a snapshot of the old folder.
     private(set) var checkpoint = StrongCheckpoint()
     private(set) var prefix = LogFragment(previous: .start, items: [])
     private(set) var commit = 0
@@ -137,7 +137,7 @@ struct FolderSalvage {
                     checkpoint.promised = max(checkpoint.promised, summary.promised)
                     end = summary.last
                 case .entry(let item, let index):
-                    // A payload never begins a ballot.
+                    // An entry with a payload is never the first of its ballot, so its predecessor has the same ballot.
                     let previous =
                         predecessor.take()
                         ?? item.payload.map { _ in LogPosition(index: index - 1, ballot: item.ballot) }
@@ -149,7 +149,7 @@ struct FolderSalvage {
         return reached < durable ? nil : isIntact ? prefix.last : end
     }
 
-    /// Fails where another node's snapshot has replaced the log.
+    /// Returns false if the entry does not continue the prefix, as when another node's snapshot has replaced the log.
     private mutating func extendPrefix(with item: LogItem, at index: Int, after previous: LogPosition?) -> Bool {
         let count = index - 1 - prefix.previous.index
         guard index > commit, count <= prefix.items.count,

@@ -15,8 +15,9 @@ public struct SnapshotRetention: Sendable {
         self.reachUnixMilliseconds = reachUnixMilliseconds
     }
 
-    /// The time to which a history of this size has to reach. The measure is the largest snapshot and not the present data,
-    /// because an accidental FLUSHALL must not delete the history that can undo it.
+    /// The time back to which history must be kept; `.max` if the history exceeds its size limit. The limit follows the
+    /// largest snapshot, not the present data, because an accidental FLUSHALL must not delete the history that can undo
+    /// it.
     public func reachUnixMilliseconds(snapshotBytes: [UInt64], logBytes: UInt64) -> Int64 {
         let sizes = snapshotBytes.map { Double($0) }
         let bytesMax = max(Double(ratio) * (sizes.max() ?? 0), Double(floorBytes))
@@ -27,7 +28,7 @@ public struct SnapshotRetention: Sendable {
 public struct EarlierCheckpoint: Equatable, Sendable {
     /// 0 for the empty state before the first snapshot.
     let snapshotNumber: UInt64
-    /// When the next snapshot began to count.
+    /// When the next snapshot replaced this one as the current snapshot.
     public let replacedUnixMilliseconds: Int64
 
     var name: String { "earlier-\(snapshotNumber)-\(replacedUnixMilliseconds)" }
@@ -48,7 +49,7 @@ struct SnapshotHistory {
     private let disk: any Disk
     private let paths: StrongPaths
     private(set) var kept: [EarlierCheckpoint]
-    /// The readable checkpoints of `kept`; nil after a change.
+    /// A cache of the readable checkpoints of `kept`; nil if they have to be read again.
     private var contents: [StrongCheckpoint]?
 
     init(_ paths: StrongPaths, on disk: any Disk) throws(StorageError) {

@@ -31,7 +31,7 @@ public struct StrongFolder {
     /// False while a snapshot from another node still lacks the entries that complete it.
     public var isConsistent: Bool { commit >= (snapshot?.lastIndex ?? 0) }
 
-    /// The size of a state from a backup, which counts only while the log is empty.
+    /// The size of a state restored from a backup. Nil if there is none, or once the log has an entry.
     public var restoredBytes: Int? { lastIndex == 0 && checkpoint.restoredBytes > 0 ? checkpoint.restoredBytes : nil }
 
     /// Creates a folder with the state of a backup, as chunks of a snapshot. The node will be a new voter with an empty
@@ -60,7 +60,7 @@ public struct StrongFolder {
             .compactMap { UInt64($0.prefix(16), radix: 16) }.sorted().map(KeyspaceID.init)
     }
 
-    /// Reads no log.
+    /// The label stored in the keyspace's checkpoint. The log is not read.
     public static func label(of keyspace: KeyspaceID, in directory: String, on disk: any Disk) throws(StorageError)
         -> [UInt8]
     {
@@ -92,7 +92,7 @@ public struct StrongFolder {
         commitAll()
     }
 
-    /// Lets all entries count, because a voter records a commit only after the client has its reply.
+    /// Treats all entries as committed, because a voter records a commit only after the client has its reply.
     public mutating func commitAll() { commit = lastIndex }
 
     init(
@@ -187,7 +187,7 @@ public struct StrongFolder {
 }
 
 extension LogBatch {
-    /// Removes the first places, as far as they are in this verified batch, and returns their entries.
+    /// Returns the entries at the leading `places` that lie in this verified batch, and removes those places.
     func items(at places: inout ArraySlice<EntryPlace>) -> [LogItem] {
         var items: [LogItem] = []
         var position = position

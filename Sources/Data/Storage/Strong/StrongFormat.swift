@@ -42,7 +42,7 @@ struct StrongPaths {
     var unfinished: StrongPaths { StrongPaths(folder: folder + FileNames.besideSuffix) }
     /// A removed folder has this name until a backup has sent it. It is empty if its files had to go earlier.
     var retired: StrongPaths { StrongPaths(folder: folder + FileNames.retiredSuffix) }
-    /// The replacement of a damaged folder, until that is set aside.
+    /// The folder that replaces a damaged one has this name until the damaged one has been set aside.
     var rebuilt: StrongPaths { StrongPaths(folder: folder + ".rebuilt") }
 
     func earlier(_ checkpoint: EarlierCheckpoint) -> String { FileNames.join(folder, checkpoint.name) }
@@ -79,12 +79,13 @@ enum StrongFileItem {
     }
 }
 
-/// All that other voters rely on. A voter that still knows it can get the entries back from them.
+/// The facts about this voter that the others rely on: its promise and the end of its log. A voter that still knows
+/// them can fetch lost entries from the others.
 struct VoteSummary {
     var promised: Ballot
     var last: LogPosition
 
-    /// The note of the mark is padded to this length.
+    /// The summary is stored as the note of a `SyncMark`, padded to this length.
     static let noteBytes = 80
 
     static func readMark(_ paths: StrongPaths, on disk: any Disk) throws(StorageError) -> (
@@ -138,7 +139,7 @@ struct MirroredFile {
         defer { disk.close(file) }
         var buffer = ByteBuffer()
         try disk.readAll(file, at: 0, count: try disk.length(file, path: path), into: &buffer, path: path)
-        // The next reader is the scrubber.
+        // Drop the cached pages, so that the next reader, the scrubber, tests the device.
         disk.dropCache(file, 0..<1 << 20)
         try Preamble.check(buffer.view, magic, version: formatVersion, what: what, path: path, advice: [])
         guard Self.hasRightChecksum(buffer.view) else { throw StorageError(.damaged, path, "checksum mismatch") }
@@ -163,7 +164,7 @@ struct MirroredFile {
 }
 
 extension StorageError {
-    /// For a file that the folder must have.
+    /// This error, with ENOENT turned into `missing`. For a file that the folder must have.
     var missingIfAbsent: StorageError { errno == Self.noEntry ? StorageError(.missing, path, "missing") : self }
 }
 

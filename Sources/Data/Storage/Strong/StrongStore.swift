@@ -11,13 +11,13 @@ public final class StrongStore {
         let keyspace: KeyspaceID
         var writer: StrongWriter?
         var operations: ArraySlice<DiskOperation> = []
-        /// The changes of the first operation that the writer has taken.
+        /// How many changes of the first queued operation the writer has already accepted.
         var changeCount = 0
         var unsyncedWriteCount = 0
         var isFull = false
         /// Synced since the last maintenance.
         var isRecent = false
-        /// Of the work on another thread.
+        /// The error of this slot's last work, which may have run on another thread.
         var failure: StorageError?
         var scrubCursor: StrongWriter.ScrubCursor?
 
@@ -111,7 +111,7 @@ public final class StrongStore {
         if slots.allSatisfy({ $0.scrubCursor == nil }) { for slot in slots { slot.scrubCursor = .metadata } }
     }
 
-    /// The logs wait meanwhile, so a slice is small.
+    /// Verifies the next slice of the folders. The slice is small, because writes to the logs wait meanwhile.
     private func scrub() throws(StorageError) {
         var bytesLeft = 2 << 20
         for slot in slots where !slot.isFull {
@@ -135,7 +135,7 @@ public final class StrongStore {
     /// Call about once a second. Older snapshots are kept, for undo, from the first call with a `retention` on.
     public func maintain(_ retention: SnapshotRetention?) throws(StorageError) {
         self.retention = retention
-        // History gives way to a full disk.
+        // While the disk is full, keep only the newest snapshot.
         if retention != nil, isWaiting { self.retention = SnapshotRetention(count: 1, reachUnixMilliseconds: .max) }
         for slot in slots { slot.writer?.retention = self.retention }
         // Only a keyspace that was written has marks to sync.
@@ -147,11 +147,12 @@ public final class StrongStore {
         try scrub()
     }
 
-    /// Call about once a second. The folder of a removed keyspace is kept until it has been `shipped`, which is nil
-    /// if the node sends no backups. On a crowded disk only its name is kept, by which the backup notices the loss.
+    /// Call about once a second. Deletes the folder of a removed keyspace once the backup has `shipped` it; `shipped`
+    /// is nil if the node sends no backups. On a crowded disk the files are deleted earlier, and the empty folder tells
+    /// the backup of the loss.
     public func releaseRetired(shipped: [KeyspaceID]?, isCrowded: Bool) throws(StorageError) {
         retiresFolders = shipped != nil
-        // No operation ends with such a folder, so it is what a crash has left of a creation or a removal.
+        // No completed operation leaves an unfinished folder, so a crash has interrupted its creation or removal.
         for keyspace in try StrongFolder.list(in: directory, suffix: FileNames.besideSuffix, on: disk) {
             try erase(StrongPaths(keyspace, in: directory).unfinished)
         }

@@ -98,7 +98,7 @@ final class StrongWriter {
         if !StrongCheckpoint.file(paths.checkpoint).isWhole(on: disk) { try checkpoint.write(paths, on: disk) }
     }
 
-    /// A full disk is final once it has failed a write or a sync, rather than an allocation.
+    /// Makes a full-disk error final. Used where a write or a sync has failed; only a failed allocation can be retried.
     private func stopping(_ error: StorageError) -> StorageError {
         error.isFull ? StorageError(.stopped, error.path, error.reason) : error
     }
@@ -200,7 +200,7 @@ final class StrongWriter {
         try appendBatch()
         do { try writer?.sync() } catch { throw stopping(error) }
         try markSummary()
-        // Otherwise the loss of the newest segment could not be noticed.
+        // Record a new segment in the checkpoint, or the loss of that segment could not be noticed.
         if (writer?.segmentNumber ?? 0) != checkpoint.lastSegment { try writeCheckpoint { _ in } }
         if checkpoint.restoredBytes > 0, !places.isEmpty || checkpoint.snapshot != nil {
             try writeCheckpoint { $0.restoredBytes = 0 }
@@ -233,7 +233,7 @@ final class StrongWriter {
         if label != checkpoint.label { try writeCheckpoint { $0.label = label } }
     }
 
-    /// At least the first of these entries, which are durable.
+    /// Reads entries from the start of `indices`: about `bytesMax`, and at least one. They must be durable.
     func read(_ indices: ClosedRange<Int>, bytesMax: Int) throws(StorageError) -> [LogItem] {
         let wanted = places[indices.lowerBound - snapshotIndex - 1...indices.upperBound - snapshotIndex - 1]
         let first = wanted[wanted.startIndex]
@@ -293,7 +293,8 @@ final class StrongWriter {
         disk.close(file)
     }
 
-    /// A restart reads whole segments, so the log after the next snapshot must not share one with the damage.
+    /// Moves the log to a new segment after damage was found. A restart reads whole segments, so the log after the next
+    /// snapshot must not share a segment with the damage.
     func leaveSegment() throws(StorageError) {
         guard places.last?.segment == writer?.segmentNumber else { return }
         do { try writer?.moveOn(forBatchBytes: 0) } catch { if writer?.isStopped == true { throw stopping(error) } }

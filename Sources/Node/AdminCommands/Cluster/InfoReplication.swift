@@ -186,7 +186,7 @@ extension InfoReport {
             ("crdt_gc_gvc_min", "\(cluster.stableUnixMilliseconds)"),
         ]
         for (number, peer) in peers.enumerated() {
-            // One process has all slots. Its lag is counted in frames.
+            // Report each peer as one shard with all slots. Its lag is counted in frames.
             fields.append(
                 (
                     "crdt_replica\(number)",

@@ -246,7 +246,8 @@ private func initialize(_ call: inout Invocation) throws(CommandError) {
     let report = call.node.cluster.withLock { $0 }
     if report.isMember, !call.node.isLoading { throw .fixed("ERR this node is a member of a cluster already") }
     if report.reachesMember { throw .built("ERR a cluster exists, and this node is joining it: \(report.obstacle)") }
-    // The client would be the administrator of the new cluster, which may still give way to the one that has revoked it.
+    // An unverified client would administer the new cluster. That cluster may still yield to an existing one, which may
+    // have revoked the client's login.
     if call.session.isOnProbation, !call.session.isLocal {
         throw .fixed(
             "NOPERM this node cannot verify logins yet: run 'a2 cluster init' on its own machine, at localhost")

@@ -188,7 +188,8 @@ extension SourceReport {
 }
 
 extension ReplicaReport {
-    /// Monitors subtract this from master_repl_offset. The replica's own offset counts other bytes, those of its link.
+    /// The replica's offset in terms of this node's backlog, because monitoring tools subtract it from
+    /// master_repl_offset. The offset that the replica itself reports counts the bytes of its link instead.
     func offset(in node: Node) -> UInt64 {
         let end = node.backlog.end
         let missing = max(sentOffset - acknowledgedOffset, 0) + Int64(pendingKeys)

@@ -147,7 +147,7 @@ private func recentConflicts(_ facts: HealthFacts) -> [Observation] {
             let count = rows.filter { $0.row.kind == kind }.reduce(0) { $0 + $1.count }
             return count > 0 ? countText(count, noun) + rest : nil
         }
-        // A whole database would have to replace the keyspaces of narrower cures.
+        // Prefer a cure for the whole database, because its keyspace would have to replace those of narrower cures.
         let worst = rows.first { $0.cure.prefix.isEmpty } ?? rows.max { $0.count < $1.count } ?? rows[0]
         return Observation(
             evidence: "at least \(counts.joined(separator: ", ")) in the last hour; see :conflicts",

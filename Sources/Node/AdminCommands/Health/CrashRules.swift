@@ -4,7 +4,8 @@ import A2Health
 import A2NodeState
 import A2Options
 
-/// The author's log keeps the frame for much longer, but the receiver cannot tell when that ends.
+/// How long an undecodable frame is reported. The author's log keeps the frame for much longer, but the receiver cannot
+/// tell for how long.
 private let undecodableMilliseconds: Int64 = 3_600_000
 
 let crashRules: [FindingRule] = [

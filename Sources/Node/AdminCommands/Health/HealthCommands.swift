@@ -33,8 +33,9 @@ public struct FindingRule: Sendable {
     /// See `Finding.isShared`.
     var isShared = false
     public let meaning: String
-    /// A shell command comes last, after a colon, and its price before it; see `Finding.remedy`. @NODE stands for the
-    /// node that reports the finding, PEER for the finding's subject, and BACKUP-TO for that option.
+    /// The advice. A shell command comes last, after a colon, and its drawbacks come before it; see `Finding.remedy`.
+    /// @NODE stands for the node that reports the finding, PEER for the finding's subject, and BACKUP-TO for that
+    /// option.
     public let nextStep: String
     let check: @Sendable (HealthFacts) -> [Observation]
 

@@ -53,7 +53,8 @@ struct HealthFacts {
         return Dictionary(uniqueKeysWithValues: pairs)
     }
 
-    /// Without the last report of a peer that has fallen silent, which would pass for a sign of life.
+    /// The health reports of the peers. A silent peer's last report is left out, because it would look like a sign of
+    /// life.
     var peerHealth: [NodeHealth] { peers.filter { !$0.isSilent }.compactMap { peerReports[$0.replica]?.health } }
 
     var backup: BackupReport { node.cluster.records.backup.withLock { $0 } }
@@ -88,7 +89,7 @@ struct HealthFacts {
 
     /// Applies the rules.
     func judge() -> NodeHealth {
-        // An excluded process misses its peers and quorums, but to repair the network or to replace them would do harm.
+        // An excluded process also lacks peers and quorums, but the advice for those findings would do harm here.
         let rules = FindingRule.all.filter { !cluster.isExcluded || $0.code == .writesRefused }
         let observed = rules.flatMap { rule in rule.findings(self).map { ($0, rule.timing) } }
         let now = node.process.steadyMilliseconds()

@@ -118,7 +118,7 @@ extension [KeyspaceReport] {
 }
 
 extension PlacementReport {
-    /// The most serious one in this node's region.
+    /// The most serious weakness of the placement in this node's region; nil if there is none.
     fileprivate var weakness: (evidence: String, nextStep: String)? {
         let holders = region.filter { $0.options.weight > 0 }
         guard region.contains(where: { $0.options.copies != nil }), !holders.isEmpty else { return nil }

@@ -16,7 +16,7 @@ let resourceRules: [FindingRule] = [
         meaning: "The node is loading its data, joining its cluster or catching up, or it lags or loses packets.",
         nextStep: "wait, and see the progress: a2 console :events"
     ) { facts in
-        // The error for clients speaks of Redis.
+        // Use a text of our own, because the LOADING error that clients get mentions Redis.
         if facts.node.isLoading, facts.node.waitingText == nil {
             return [Observation(evidence: "it is loading its data")]
         }
@@ -278,7 +278,8 @@ extension HealthFacts {
 
     private var usedBytes: Int { node.memory.usedAndPeakBytes().used }
 
-    /// A tier keeps the memory at 90%, and the last values to spill may be strong keys.
+    /// Above 90% of the limit. A tier normally keeps the memory at 90%, so with a tier this holds only once nothing
+    /// more can be spilled. The last values to spill may be strong keys.
     fileprivate var isNearMemoryLimit: Bool {
         node.memory.hasTier
             ? !node.memory.canSpill && node.memory.isAbove(.writer) : usedBytes > memoryLimitBytes / 10 * 9
@@ -300,7 +301,7 @@ extension HealthFacts {
         return memoryLimitBytes - (node.memory.canSpill ? node.memory.ineligibleBytes : usedBytes)
     }
 
-    /// With the log and the older snapshots, which the node drops under pressure.
+    /// The free disk space, plus the log and the older snapshots, which the node drops when space is short.
     var reclaimableDiskBytes: Int? {
         let historyBytes =
             Int(disk.logEnd - min(disk.logStart, disk.logEnd)) + max(disk.snapshotCount - 1, 0) * disk.snapshotBytes

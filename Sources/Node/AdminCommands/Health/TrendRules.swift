@@ -109,7 +109,7 @@ extension HealthFacts {
             remark.key = cause.key
             remarks.append(remark)
         }
-        // More requests explain as much more of their costs.
+        // Costs are expected to grow in proportion to the requests, so only a rise beyond that is remarkable.
         let growth = usual.requests < 1 ? 1 : max(present.requests / usual.requests, 1)
         func hasRisen(_ rate: KeyPath<RecentActivity.Level, Double>, above floor: Double, per growth: Double = 1)
             -> Bool

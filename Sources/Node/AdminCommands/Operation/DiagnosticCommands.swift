@@ -265,7 +265,7 @@ private func latencyHistogram(_ call: inout Invocation) throws(CommandError) {
             call.reply.integer(Int64(bucket.cumulated))
         }
     }
-    // A container's name includes its subcommands.
+    // Naming a container command, such as CLIENT, also selects its subcommands.
     if call.arguments.count == 2 {
         for row in CommandTable.shared.commands { ([row] + row.subcommands).forEach(add) }
     } else {

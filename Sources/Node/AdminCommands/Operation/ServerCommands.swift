@@ -93,7 +93,7 @@ extension Invocation {
     var nowMicroseconds: Int64 {
         let fine = node.process.wallMicroseconds()
         let coarse = (nowMilliseconds - timeOrigin(isRelative: false)) * 1000
-        // A script that computes a lease from TIME must not get a wrong clock of the keyspace's owner.
+        // If the keyspace's owner distrusts its clock, use the command's time: a script may compute a lease from TIME.
         return fine > 0 && !session.strong.distrustsClock ? fine : coarse
     }
 }

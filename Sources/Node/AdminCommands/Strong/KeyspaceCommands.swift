@@ -295,7 +295,7 @@ extension KeyspaceReport {
         Self.write(voters, to: &reply)
     }
 
-    /// What the loss of each region does.
+    /// Describes, for each region, what happens to the keyspace if that region is lost.
     private var regionLoss: String {
         guard let status else { return "" }
         let regions = Set((status.voters + status.learners).map(\.voter.region)).sorted()
@@ -331,7 +331,8 @@ extension KeyspaceReport {
         status.map { $0.configuration.current.commitsAcrossRegions ? "global" : "local" } ?? ""
     }
 
-    /// Null before the log has been read. A commit of 0 would make an operator RECOVER from another, older copy.
+    /// A number of the status; null before the log has been read. Showing a commit of 0 instead would lead an operator
+    /// to RECOVER from another, older copy.
     private func figure(_ path: KeyPath<KeyspaceStatus, Int>) -> Value { .number(status?[keyPath: path]) }
 
     private static func write(_ fields: KeyValuePairs<String, Value>, to reply: inout ReplyWriter) {

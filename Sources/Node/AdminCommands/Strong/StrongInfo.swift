@@ -15,7 +15,7 @@ extension KeyspaceReport {
     var ownerNode: Int { Int(status?.owner ?? 0) }
     var voters: [KeyspaceStatus.VoterStatus] { (status?.voters ?? []).sorted { $0.voter.node < $1.voter.node } }
     var hasQuorum: Bool { ownerNode != 0 && status?.canCommit == true }
-    /// How many more voters may fail; -1 if they could not elect an owner.
+    /// How many more voters may fail; -1 if the remaining voters cannot elect an owner.
     var spareNodes: Int { status.map { $0.remainingTolerance?.nodes ?? -1 } ?? 0 }
 
     subscript(figure: KeyPath<KeyspaceStatus, Int>) -> Int { status?[keyPath: figure] ?? 0 }

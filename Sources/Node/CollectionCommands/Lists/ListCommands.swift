@@ -148,7 +148,7 @@ private func pop(_ call: inout Invocation, _ end: ListEnd) throws(CommandError) 
 }
 
 extension Invocation {
-    /// All elements are removed with one record.
+    /// Requests memory for a record per popped element. Popping all elements takes a single record, and needs no grant.
     func requireMemory(toPop count: Int, from list: CollectionHandle) throws(CommandError) {
         if count < list.count { try requireMemory(toRemove: count, from: list) }
     }

@@ -78,7 +78,7 @@ extension Invocation {
         try collection(index, .stream).map(StreamHandle.init)
     }
 
-    /// For `StreamHandle.entries`, which lists up to `limit` entries of each node that has added some.
+    /// Requests the memory for `StreamHandle.entries`, which lists up to `limit` entries for each node that added any.
     func requireMemory(toList ids: ClosedRange<StreamID>, of stream: StreamHandle, limit: Int) throws(CommandError) {
         guard limit > 1000, stream.cells.count > Self.ungrantedArgumentsMax else { return }
         let count = stream.count(of: ids, limitInEachLane: limit)
@@ -86,7 +86,7 @@ extension Invocation {
         try requireMemory(toList: count, bytes: min(stream.cells.footprintBytes(ofElements: count), count << 10) / 2)
     }
 
-    /// For pending entries that are removed. Each has a record with the name of its group.
+    /// Requests the memory for removing pending entries. Each takes a record that includes the name of its group.
     func requireMemory(toAcknowledge count: Int, in group: GroupHandle) throws(CommandError) {
         try requireGrant(bytes: count * (320 + 2 * group.name.count), for: .removal)
     }

@@ -85,7 +85,7 @@ private func describe(_ call: inout Invocation) throws(CommandError) {
     call.reply.field("max-deleted-entry-id", ledger.highestDeleted)
     call.reply.field("entries-added", ledger.added)
     call.reply.field("recorded-first-entry-id", first?.id ?? .zero)
-    // Clients of Redis 7 that read this reply by position never see these fields.
+    // Omitted unless the stream uses IDMP, so that Redis 7 clients that read this reply by position keep working.
     if records.isUsed { call.reply.describe(records) }
     if count == 3 {
         call.reply.field("groups", groups.count)

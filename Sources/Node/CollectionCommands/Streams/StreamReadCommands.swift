@@ -253,7 +253,7 @@ extension Invocation {
         }
         group.forEachPending { id, claim in
             if rule.admits(id, claim), !group.stream.entries(id...id).isEmpty { found.append((id, claim)) }
-            // The command has a grant for only `limit` entries.
+            // Prune the candidates as they grow, because the command's memory grant covers only `limit` entries.
             if found.count / 2 > max(limit, 512) { keepLongest() }
             return true
         }
@@ -262,7 +262,8 @@ extension Invocation {
         return found.compactMap { id, claim in group.stream.entries(id...id).first.map { ($0, claim) } }
     }
 
-    /// Entries of a same-named consumer stay with its node while that node still reads; otherwise they are inherited.
+    /// Replies with the consumer's pending entries. Entries that another node delivered to a consumer of the same name
+    /// are included only if that node no longer reads from the group.
     fileprivate func replyHistory(
         of group: GroupHandle, after: StreamID, _ fresh: StreamClaim, limit: Int, _ turns: Turns?
     ) {

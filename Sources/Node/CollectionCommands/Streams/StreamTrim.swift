@@ -149,7 +149,8 @@ struct StreamTrim {
         return removed
     }
 
-    /// `~` removes `stream-node-max-entries` at a time, as Redis does, and in one frame.
+    /// How many entries an approximate trim (`~`) removes. As in Redis, it removes whole blocks of
+    /// `stream-node-max-entries`, and it does so in one frame.
     private func wholeNodes(_ excess: Int, of stream: StreamHandle, _ node: Node) -> Int {
         let size = node.configuration.streams.nodeEntriesMax
         let most = limit == 0 ? excess : min(excess, limit ?? 100 * size)

@@ -46,7 +46,7 @@ public struct RangeRequest {
             guard limit == -1 else {
                 throw .fixed("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
             }
-            // Redis treats this as no LIMIT.
+            // Redis treats a count of -1 as no LIMIT, and ignores the offset.
             offset = 0
         }
         if withScores, kind == .names {

@@ -3,7 +3,8 @@ import A2Base
 import A2Keyspace
 import A2NodeState
 
-/// Every command resets its effect, so large payloads are indirect: they would make that a call that releases them.
+/// Large payloads are indirect. Every command resets its effect, and inline payloads would turn that reset into a
+/// function call that releases them.
 public enum Effect {
     case none
     /// Run what MULTI queued.
@@ -45,7 +46,8 @@ open class Walk {
     /// The cold values that the next visit needs. Unless its caller fetches them, that visit waits for the disk.
     public var wantedValues: ColdRequest?
     public var fetch: ColdFetch?
-    /// The time of its command so far, if that is counted only at the end.
+    /// The time that the walk's command has taken so far, if it is added to the statistics only at the end; otherwise
+    /// nil.
     public var uncountedTicks: UInt64?
 
     public init() {}

@@ -69,7 +69,7 @@ public struct Invocation: ~Copyable {
     @inline(__always)
     public var nowMilliseconds: Int64 { context.pointee.wallMilliseconds }
 
-    /// The deadline that the time 0 stands for in a command: now, or the start of Unix time.
+    /// The deadline that a command's time argument 0 means: now if it is relative, and otherwise the Unix epoch.
     @inline(__always)
     public func timeOrigin(isRelative: Bool) -> Int64 {
         isRelative ? nowMilliseconds : context.pointee.clockOffsetMilliseconds
@@ -81,7 +81,7 @@ public struct Invocation: ~Copyable {
         return overflow ? max(deadline, 0) : max(difference, 0)
     }
 
-    /// Whether a key with this deadline would be expired at once. Never for the command of a followed Redis.
+    /// Whether a key with this deadline would expire at once. Never true for a command replicated from a Redis primary.
     @inline(__always)
     public func hasPassed(_ deadline: Int64) -> Bool { deadline <= context.pointee.nowMilliseconds }
 
@@ -90,7 +90,8 @@ public struct Invocation: ~Copyable {
 
     var hasPreparedStore: Bool { context.pointee.preparedStore != nil }
 
-    /// Nil for a command that the primary has run already, because a refusal would end the replication.
+    /// The command's memory grant. Nil for a command replicated from a Redis primary, because refusing it would end the
+    /// replication.
     func grant(for purpose: MemoryGrant.Purpose) -> CommandGrant? {
         replaysPrimary ? nil : CommandGrant(on: node, context, for: purpose)
     }
@@ -159,7 +160,7 @@ public struct Invocation: ~Copyable {
             name: name)
     }
 
-    /// In a strong keyspace.
+    /// The key names of the session's database, in order. Only for a call that runs in a strong keyspace.
     public var orderedNames: OrderedNames { partitions[0].pointee.orderedNames(database: session.database) }
 
     /// Visits every `step`th argument as a key, in order. Prefetches sixteen keys at a time to overlap cache misses.

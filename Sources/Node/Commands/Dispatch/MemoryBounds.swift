@@ -16,7 +16,7 @@ extension Invocation {
     private static var bytesPerChangedEntry: Int { 640 }
     /// The estimated memory for each key that a blocked client waits for.
     private static var bytesPerAwaitedKey: Int { 512 }
-    /// A command with fewer arguments needs no grant for them.
+    /// A command with fewer arguments than this needs no memory grant for them.
     @inline(__always) public static var ungrantedArgumentsMax: Int { 8192 }
 
     /// How much this command may grow the data. Its arguments are already counted as client memory.
@@ -28,7 +28,7 @@ extension Invocation {
         if bytes > MemoryGrant.ungrantedBytesMax { try grant(for: purpose)?.grow(to: bytes) }
     }
 
-    /// For code that learns in steps how much it needs.
+    /// The command's memory grant, for code that finds out step by step how much memory it needs.
     public var grant: CommandGrant? { grant(for: purpose) }
 
     private var purpose: MemoryGrant.Purpose {
@@ -36,8 +36,8 @@ extension Invocation {
         return flags.contains(.write) && !flags.contains(.denyOutOfMemory) ? .removal : .work
     }
 
-    /// To be called before a value grows by more than its arguments. A peer has it in a frame, in its key, and in a
-    /// message, whose buffer is copied as it grows.
+    /// Call before a value grows by more than the command's arguments. Four times its size is requested, because a peer
+    /// holds it in a frame, in its key, and in a message whose buffer is copied as it grows.
     @inline(__always)
     public func requireMemory(valueBytes: Int) throws(CommandError) {
         guard valueBytes > MemoryGrant.ungrantedBytesMax / 4 else { return }
@@ -54,7 +54,8 @@ extension Invocation {
         try requireGrant(bytes: key.copiedBytes(ofPatchTo: max(length, end)))
     }
 
-    /// A primary does not repeat a write, so its writes wait for a full disk instead.
+    /// Throws if the log has no room for a large write. A write from a Redis primary is exempt and waits for disk space
+    /// instead, because the primary would not repeat it.
     @inline(__always)
     public func requireLogSpace(bytes: Int) throws(CommandError) {
         guard bytes > 64 << 10, !replaysPrimary, command.pointee.flags.mayWrite else { return }
@@ -91,7 +92,8 @@ extension Invocation {
         try requireGrant(bytes: bytes, for: .removal)
     }
 
-    /// Each argument may be a key or an element. Two of them make a member of a sorted set, which costs the most.
+    /// Requests working memory in proportion to the number of arguments, each of which may be a key or an element.
+    /// Writes are estimated for the costliest case, a sorted set, where two arguments make a member.
     @inline(never)
     public func requireMemoryForArguments() throws(CommandError) {
         let flags = command.pointee.flags

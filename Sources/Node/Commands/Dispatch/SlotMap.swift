@@ -31,7 +31,7 @@ public struct SlotMap {
                 entrances[peer.node] = entrance
             }
         }
-        // This node forwards for a home that has no address for this client.
+        // If a home has no address that suits this client, this node is listed in its place and forwards the commands.
         var owners = routed.map { $0 == 0 || entrances[$0] != nil ? $0 : node.id }
         if owners.isEmpty {
             owners = Homes.spread(
@@ -51,7 +51,7 @@ public struct SlotMap {
         }
     }
 
-    /// Without those of the partitions that have no holder in reach.
+    /// The number of slots in the map. It excludes the slots of partitions that have no reachable holder.
     public var slotCount: Int { homes.flatMap(\.slots).reduce(0) { $0 + $1.count } }
 
     func partitions(of node: UInt8) -> PartitionSet {

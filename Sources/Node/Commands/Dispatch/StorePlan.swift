@@ -47,7 +47,8 @@ public struct StorePlan {
         try call.requireShortName(at: destination, writes: elements(of: call))
     }
 
-    /// A prepared store has its own grant, and SORT asks as it goes. The caller holds the partition locks.
+    /// Requests the log space and the memory for the result. A prepared store already has a grant, and SORT requests
+    /// memory as it goes. The caller holds the partition locks.
     public static func requireMemory(for call: borrowing Invocation) throws(CommandError) {
         if call.command.pointee.reach == .sort { return }
         let plan = StorePlan(call)
@@ -55,8 +56,8 @@ public struct StorePlan {
         if !call.hasPreparedStore { try call.requireGrant(bytes: plan.neededBytes(for: call, inParts: false)) }
     }
 
-    /// The result exists as cells and as records, and a computed one also in the form that the handler builds. In parts,
-    /// the handler works on a copy of its sources. The caller holds the partition locks.
+    /// The memory that the command needs. The result exists as cells and as records, and a computed one also in the
+    /// form that the handler builds. With `inParts`, the sources are copied too. The caller holds the partition locks.
     public func neededBytes(for call: borrowing Invocation, inParts: Bool) -> Int {
         let result = result(of: call)
         let copyBytes = result.count * Self.bytesPerCopiedElement + 3 * result.bytes

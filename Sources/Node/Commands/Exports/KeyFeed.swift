@@ -25,15 +25,15 @@ public struct FedKey {
 }
 
 public final class KeyFeed {
-    /// Runs the closure with a partition locked. The source of a keyspace ignores the number.
+    /// Runs the closure with a partition locked. The source for a strong keyspace ignores the partition number.
     public typealias Source = (_ partition: Int, (PartitionVisit) -> Void) -> Void
 
-    /// The caller makes the source's writes reach it. Its filter applies to the walk too.
+    /// The changed keys. The caller must route the source's writes to this feed. Its filter applies to the walk too.
     public let changes: ChangeFeed
     public private(set) var walkedCount = 0
-    /// The walk is in the last one.
+    /// The pairs that remain to be walked, in reverse order: the walk is currently in the last one.
     private var unwalked: [(partition: Int, database: Int)]
-    /// Nil once only `deferred` is left of that database.
+    /// The scan position in the current database; nil once the scan has ended and only the `deferred` keys remain.
     private var position: UInt64? = 0
     private var deferred = DeferredColdKeys()
     /// Keys that the walk has found, and keys that have changed. Each list is of one partition, and is read from its end.
@@ -41,7 +41,8 @@ public final class KeyFeed {
     private var changed: [WaitedKey] = []
     private var changedPartition = 0
     private var partitionsLeftCount = 0
-    /// Keys with a write that may outlive their deadline, which no announcement reports.
+    /// The deadlines of keys with a write that may outlive the deadline. No announcement reports that change, so these
+    /// keys are shown again when the deadline passes.
     private var dueKeys: [WaitedKey: Int64] = [:]
     private var fetch: ColdFetch?
 

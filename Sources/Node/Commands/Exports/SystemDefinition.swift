@@ -20,7 +20,7 @@ public enum SystemDefinition: CaseIterable, Sendable {
         case backup
         /// A restore of a snapshot into the directory of a new cluster.
         case directory
-        /// Only a flush removes records together with keys, so an undo brings back only these.
+        /// An undo. It restores only the definitions that a flush removes together with the keys.
         case undo
         /// `a2 migrate --back`.
         case wayBack
@@ -39,11 +39,11 @@ public enum SystemDefinition: CaseIterable, Sendable {
 
     /// How a server's former entries give way to the present ones.
     public enum Replacement: Sendable {
-        /// One command removes all. The creation takes REPLACE before its last argument.
+        /// The named command removes all entries. The creating command accepts REPLACE before its last argument.
         case flush(String)
-        /// This command takes the name of one.
+        /// The named command removes one entry, given its name.
         case removal(String)
-        /// This command takes the arguments of the creation.
+        /// The named command removes one entry, given the same arguments as the creating command.
         case inverse(String)
         /// The creation overwrites, or the name follows from the contents.
         case none
@@ -55,7 +55,7 @@ public enum SystemDefinition: CaseIterable, Sendable {
         public let replacement: Replacement
         /// Set if the commands need this database, and a server may lack them.
         public var moduleDatabase: Int?
-        /// Gets the members or the fields of the key.
+        /// Builds the entries from the members or fields of the row's key.
         fileprivate let list: @Sendable ([(name: [UInt8], value: [UInt8])]) -> [Entry]
     }
 
@@ -107,7 +107,7 @@ public enum SystemDefinition: CaseIterable, Sendable {
 
     public static func stored(in key: WaitedKey) -> [SystemDefinition] { allCases.filter { $0.row.key == key } }
 
-    /// `value` is that of the row's key.
+    /// The entries in `value`, which is the value of the system key that stores this kind of definition.
     public func entries(in value: VisibleValue?) -> [Entry] {
         guard case .collection(let type, let parts) = value else { return [] }
         if type == .set { return row.list(parts.map { ($0, []) }) }

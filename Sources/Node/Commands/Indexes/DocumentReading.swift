@@ -33,7 +33,8 @@ extension SearchIndex {
 }
 
 extension StoredValue {
-    /// No field takes deeper arrays than a list of vectors.
+    /// Converts a JSON value. Arrays nested deeper than `arrayLevels` become `.object`, because no field accepts
+    /// anything deeper than a list of vectors.
     fileprivate init(_ value: PackedValue, arrayLevels: Int) {
         self =
             switch value.kind {

@@ -9,9 +9,9 @@ import A2Search
 /// Every home removes the definition, so that a client finds it gone on the node that it asks next.
 final class DropTask: IndexTask {
     private let deletesDocuments: Bool
-    /// Those of the present part that are left. Documents that arrive meanwhile stay.
+    /// The keys of the current index part that remain to be deleted. Documents that arrive meanwhile are kept.
     private var remainingKeys: [[UInt8]] = []
-    /// Where that part ended when they were listed.
+    /// The end position that the current part had when its keys were listed.
     private var listedEnd = 0
 
     init(_ arguments: Arguments, _ index: SearchIndex, _ setting: Setting) throws(CommandError) {

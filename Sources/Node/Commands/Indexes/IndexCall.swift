@@ -34,12 +34,12 @@ public final class IndexCall: Equatable {
 
     public static func == (left: IndexCall, right: IndexCall) -> Bool { left === right }
 
-    /// False for FT.DROPINDEX without DD, which so works while a keyspace has no quorum.
+    /// False for FT.DROPINDEX without DD, which therefore works while a keyspace has no quorum.
     public static func needsDocuments(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
         !command.pointee.flags.mayWrite || arguments.count > 2 && arguments.isWord(2, "dd")
     }
 
-    /// Any command as a strong keyspace gets it.
+    /// The words to send to a strong keyspace for any command. An index command carries the index's definition.
     public static func words(
         of command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, on node: Node
     ) -> [[UInt8]] {
@@ -61,7 +61,7 @@ public final class IndexCall: Equatable {
         return words
     }
 
-    /// The same as `merge` in slices, for replies that would take long. Nil if one of them is an error, or all are short.
+    /// A walk that does the work of `merge` in slices, for long replies. Nil if a reply is an error, or all are short.
     public func walk(merging replies: [ByteView]) -> Walk? {
         guard !task.removesDefinition, replies.reduce(0, { $0 + $1.count }) > 16 << 10,
             replies.allSatisfy({ $0.raw.first == UInt8(ascii: "$") })

@@ -9,7 +9,8 @@ import A2Search
 class IndexTask {
     struct Setting {
         let node: Node
-        /// The reply goes to the client's node, which adds those of other nodes.
+        /// The task is one part of a distributed command: it replies to the client's node, which merges all nodes'
+        /// replies.
         let isPart: Bool
         let protocolVersion: UInt8
         let nowMilliseconds: Int64
@@ -33,14 +34,14 @@ class IndexTask {
 
     enum PassOrder {
         case ascending
-        /// Nil ends the pass.
+        /// The partition to visit next; nil ends the pass.
         case chosen(Int?)
     }
 
     let index: SearchIndex
     let setting: Setting
     fileprivate var wantedValues: ColdRequest?
-    /// The next visit loads its documents, even if they have been spilled again.
+    /// The task has waited for the tier once, so the next visit loads its documents even if they were spilled again.
     fileprivate var hasWaited = false
 
     init(_ index: SearchIndex, _ setting: Setting) {
@@ -78,7 +79,7 @@ class IndexTask {
     var deadlineMilliseconds: Int64 { .max }
     var removesDefinition: Bool { false }
 
-    /// The part is up to date. Returns the position at which the pass continues.
+    /// Processes a slice of an index part that is already up to date. Returns the position at which the pass continues.
     func visit(_ slice: PartSlice, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Int { slice.end }
 
     /// Called before each partition of a later pass.
@@ -149,9 +150,9 @@ final class IndexWalk: Walk {
     private let removesDefinition: Bool
     private let passCount: Int
     private let deadlineMilliseconds: Int64
-    /// Nil unless a conversion has left CRDT keys that no client may see.
+    /// Tests whether clients may see a key. Nil unless a conversion has left hidden CRDT keys behind.
     var isVisible: ((ByteView) -> Bool)?
-    /// After the last pass only the reply and the definition are left.
+    /// The current pass. After the last one, only the reply and any change of the definition remain.
     private var pass = 0
     /// The pass has seen this partition's documents before this position.
     private var position = 0
@@ -204,10 +205,11 @@ final class IndexWalk: Walk {
         guard visit.nowMilliseconds <= deadlineMilliseconds else { throw .fixed("Timeout limit was reached") }
         if task.index.memory.isAbandoned { throw lackOfMemory }
         let index = visit.index(for: task.index)
-        // The keys that other clients have written since are extra work, or these could keep the query from ending.
+        // Keys written since the last slice are indexed on top of its budget, or writers could keep the query from
+        // ending.
         let keysMin = unfinished.take().map { $0.index === index ? index.writeCount - $0.writeCount : 0 } ?? 0
         visit.markDraftedKeysDirty()
-        // Every slice inside a draft would find the draft's keys dirty again.
+        // Inside a draft, refresh without a step limit, because every slice would find the draft's keys dirty again.
         var stepsLeft = visit.isInDraft ? .max : visit.bucketsMax
         guard index.refresh(visit, keysMin: keysMin, stepsLeft: &stepsLeft, on: task.setting.node) else {
             if index.lacksMemory { throw lackOfMemory }

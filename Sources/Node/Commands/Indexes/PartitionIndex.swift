@@ -8,7 +8,7 @@ import A2NodeState
 import A2Search
 
 final class PartitionIndex: DerivedIndex {
-    /// An equal definition that is made later takes over the parts, and so the count of their memory.
+    /// An equal definition that is created later takes over the parts, and with them the accounting of their memory.
     fileprivate(set) var definition: SearchIndex {
         didSet {
             oldValue.memory.replace(reported, with: IndexMemory.Progress())
@@ -28,14 +28,14 @@ final class PartitionIndex: DerivedIndex {
     fileprivate var queriedMilliseconds = Int64.min
     /// `DerivedIndex.writeCount` at the last call of `keepUpWithWrites`.
     private var keptUpCount = 0
-    /// This partition's figures, and those that `definition.memory` has.
+    /// This partition's current figures. `reported` has the figures that were last added to `definition.memory`.
     private var progress = IndexMemory.Progress()
     private var reported = IndexMemory.Progress()
     /// The last refresh has stopped before a document, because the node had no memory for it.
     private(set) var lacksMemory = false
 
     fileprivate static let recentMilliseconds: Int64 = 2000
-    /// In the time that a walk needs for one bucket.
+    /// The cost of indexing one document. A step is the time that a walk needs for one bucket.
     private static let stepsPerDocument = 16
     private static let bytesPerStep = 32
     /// How many bytes of a part are copied in the time in which one byte is indexed.
@@ -94,8 +94,8 @@ final class PartitionIndex: DerivedIndex {
         if progress != reported { definition.memory.replace(exchange(&reported, with: progress), with: progress) }
     }
 
-    /// A key that is no document any more is always read, because that frees memory. A node that evicts or spills makes
-    /// room for the others soon.
+    /// Whether indexing must stop before this key for lack of memory. A key that is no longer a document is always
+    /// read, because that frees memory. The index is abandoned unless the node evicts or spills, which soon makes room.
     private func stops(before key: [UInt8], in visit: PartitionVisit, on node: Node) -> Bool {
         guard node.memory.roomForIndexesBytes < 0,
             key.withView({ visit.key($0, database: Self.database).type }) == definition.documentType
@@ -198,7 +198,7 @@ final class PartitionIndex: DerivedIndex {
         }
         guard let traits = reading.traits(of: document, in: visit) else {
             part.remove(name)
-            // The filter may hold once a field has expired.
+            // Remember the deadline: the document may pass the index's filter once a field has expired.
             if let deadline { part.insertOther(name, at: position, deadlineMilliseconds: deadline) }
             return 0
         }
@@ -311,7 +311,7 @@ extension PartitionVisit {
         var stepsLeft = bucketsMax
         for index in wanted {
             guard index.refresh(self, stepsLeft: &stepsLeft, on: node) else {
-                // The next round of upkeep continues after a read from the tier, or an eviction.
+                // If the index waits for the tier or for an eviction, leave it to the next round of upkeep.
                 return index.readAhead == nil && !index.lacksMemory
             }
             dueMilliseconds = min(dueMilliseconds, index.earliestDeadlineMilliseconds)
@@ -320,7 +320,8 @@ extension PartitionVisit {
         return false
     }
 
-    /// Returns when to look again at those that a recent query has used.
+    /// Drops the indexes that are not `wanted`, except those that a recent query has used. Returns when to check these
+    /// again; `.max` if there are none.
     private func dropIndexes(otherThan wanted: [PartitionIndex]) -> Int64 {
         guard wanted.count < indexes.all.count else { return .max }
         let listed = Set(wanted.map(ObjectIdentifier.init))

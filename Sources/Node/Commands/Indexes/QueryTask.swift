@@ -72,7 +72,7 @@ final class QueryTask: IndexTask {
         return false
     }
 
-    /// The total is known as soon as the run has given a row.
+    /// Returns the page, creating it if necessary. Its total count is known as soon as the run has produced a row.
     private func openPage() -> ResultPage {
         let open =
             page
@@ -96,13 +96,13 @@ final class QueryTask: IndexTask {
         while try !prepareReply() {}
         guard let options = run.plan.cursor else { return openPage().write(to: &reply) }
         let cursor = QueryCursor(cursorRows, bytes: cursorBytes, of: run, options, index: index.name, user: user)
-        // A request always gets a minimum of memory, which open cursors must not add up.
+        // Every request is allowed a minimum of memory, so without this check open cursors could add up without limit.
         let clientBytes = setting.node.memory.clientBytes.load(ordering: .relaxed)
         let memory = RequestMemory(setting.node, countedBytes: clientBytes)
         guard cursorRows.count <= options.rowsPerRead || clientBytes + cursor.bytes <= memory.temporaryBytesMax else {
             throw memory.refusal
         }
-        // Lua and JavaScript hold this number exactly.
+        // The cursor id has about 52 bits, so that Lua and JavaScript represent it exactly.
         try cursor.reply(
             to: &reply, id: Int64(randomWord >> 12) + 1, setting.node, nowMilliseconds: setting.nowMilliseconds)
     }
@@ -228,7 +228,8 @@ extension Value {
 
 // MARK: Cursors
 
-/// The aggregation has run to its end, so a cursor's rows do not change. Only the thread that has taken it uses it.
+/// The unread rows of an FT.AGGREGATE cursor. The aggregation has already finished, so the rows do not change. A thread
+/// takes the cursor before using it, so no lock is needed.
 public final class QueryCursor: StoredCursor, @unchecked Sendable {
     private var unread: ArraySlice<Row>
     private let totalCount: Int

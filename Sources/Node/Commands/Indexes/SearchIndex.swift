@@ -41,9 +41,9 @@ public final class SearchIndex: StoredIndex, @unchecked Sendable {
         super.init(name: name, bytes: bytes.array, prefixes: schema.prefixes)
     }
 
-    /// Nil for bytes that no FT.CREATE of this version has written. Those of a known index are not parsed again.
-    /// Release 0.11 has appended a time for SKIPINITIALSCAN. Without that option the index would find keys that it has
-    /// left out, so it counts as missing.
+    /// Parses a stored definition, or reuses an equal `known` index. Nil for bytes that this version's FT.CREATE did
+    /// not write. That includes definitions to which release 0.11 appended a time for SKIPINITIALSCAN: without that
+    /// option the index would find keys that it had left out, so it counts as missing.
     static func reading(_ bytes: ByteView, known: IndexRegistry.Contents) -> SearchIndex? {
         var reader = ByteReader(bytes)
         let all = reader.words()
@@ -55,8 +55,8 @@ public final class SearchIndex: StoredIndex, @unchecked Sendable {
 
     var documentType: ValueType { schema.keyType == .hash ? .hash : .json }
 
-    /// These commands name no key, so the usual check would let any user pass. A change of the index affects every reader of
-    /// its keys, so it needs the permission to write them.
+    /// The ACL check for index commands, which name no key and so would pass the usual check for any user. Changing an
+    /// index affects every reader of its keys, so it needs the permission to write them.
     public func isAllowed(to session: borrowing Session, _ command: Command.Reference, _ arguments: Arguments) -> Bool {
         let use: KeyUse = command.pointee.flags.mayWrite ? .both : .read
         return session.access?.allows(command, arguments, prefixes: prefixes, use) ?? true
@@ -88,7 +88,7 @@ func searching<Result>(_ body: () throws(SearchError) -> Result) throws(CommandE
     do { return try body() } catch { throw .built(error.text) }
 }
 
-/// The stored hash. Its partition must be locked.
+/// The stored hash of index definitions, aliases and dictionaries. Its partition must be locked.
 public struct StoredIndexes {
     private let hash: KeyHandle
     private let registry: IndexRegistry

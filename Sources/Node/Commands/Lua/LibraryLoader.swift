@@ -23,7 +23,8 @@ public final class LibraryLoader {
     /// The last generation of the catalog that this thread has seen while it held `StoredCode.partition`.
     private var generation: UInt64 = 0
 
-    /// After this many, a loop hands calls to the script thread without trying. A single one may be a machine stall.
+    /// After this many interrupted loads of a library, a loop hands its calls to the script thread without trying. A
+    /// single interruption may be due to a stall of the machine.
     private static let interruptionsMax = 3
     /// Bounded because a library's error can contain any of its values, and the catalog stores it.
     private static let failureBytesMax = 1024

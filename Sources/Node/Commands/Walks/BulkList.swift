@@ -94,7 +94,7 @@ extension Invocation {
     /// Nil for all keys.
     public var listableKeys: ListableKeys? { withoutHiddenKeys(session.access?.listableKeys(command, arguments)) }
 
-    /// As the client's own node sees them.
+    /// The converted keyspaces whose keys are strong, as seen by the node to which the client is connected.
     public var strongConverted: [KeyspaceID] {
         session.spread.scope == nil ? node.cluster.keyspaces.contents.strongConverted : session.spread.strongAtOrigin
     }

@@ -16,7 +16,7 @@ public struct CursorAuthor {
 
     private let mark: UInt64
 
-    /// Nil where a client always reaches the same process.
+    /// Nil if a client always reaches the same process: in a strong keyspace, or if the data has never been spread.
     public init?(_ call: borrowing Invocation) {
         guard !call.partitions.isSingle, call.node.cluster.routing.hasBeenSpread else { return nil }
         mark = call.node.identity.runID.withBytes { keyHash($0, seed: 0) } & Self.mask
@@ -32,7 +32,7 @@ public struct CursorAuthor {
         return position == 0 ? 0 : position | mark << Self.unusedBits
     }
 
-    /// The start, for another author's position.
+    /// The position in a signed cursor. If another process signed it, returns 0, so that the scan starts again.
     public func position(ofSigned signed: UInt64) -> UInt64 {
         signed >> Self.unusedBits & Self.mask == mark ? signed & ~Self.fineMask : 0
     }

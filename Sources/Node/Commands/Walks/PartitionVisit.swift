@@ -40,7 +40,7 @@ public struct PartitionVisit {
         partition.pointee.coldBytes > 0 && !isInDraft ? partition.pointee.coldStore : nil
     }
 
-    /// Puts a cold key off, if the caller can wait for the tier. Returns whether it has.
+    /// Adds a cold key to `deferred`, if the caller can wait for the tier. Returns whether the key was deferred.
     func defers(_ name: ByteView, database: Int, to deferred: inout DeferredColdKeys) -> Bool {
         !isInDraft && deferred.add(name, database: database, in: partition)
     }

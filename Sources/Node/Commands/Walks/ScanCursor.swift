@@ -9,7 +9,8 @@ import A2RESP
 /// A cursor has the partition in its high bits and the position in its low bits. It is below 2^53, so clients that
 /// store numbers as doubles keep it exact. Zero is both the start and the end.
 ///
-/// The lowest bits show whether a keyspace has ended since. On spread data, those of a `CursorAuthor` precede them.
+/// The lowest bits (`eraMask`) show whether a strong keyspace has ended since the cursor was made. On spread data, the
+/// bits of a `CursorAuthor` come just above them.
 public struct ScanCursor {
     public static let eraMask: UInt64 = 0xF
     private static let positionBits = Partition.positionBits

@@ -221,13 +221,13 @@ struct Admission {
 
     // MARK: Other places than this node
 
-    /// Nil for a command that runs or is queued here, and has passed `checkClient`. This node's reasons to reject writes
-    /// do not apply to the others.
+    /// The route of a command that does not run here; nil if it runs or is queued here, and has passed `checkClient`.
+    /// This node's reasons to reject writes do not apply to commands that run elsewhere.
     @inline(never)
     private func route(
         in keyspaces: KeyspaceMap?, _ loop: LoopConditions?, _ protocolVersion: UInt8, _ isOutOfMemory: () -> Bool
     ) throws(CommandError) -> Route? {
-        // A home runs what it is sent, but a key may have become strong on the way.
+        // A home does not route a forwarded command again, unless one of its keys may have become strong on the way.
         let routes = session.pointee.spread.isHosted && !session.pointee.spread.isRoutedAgain ? nil : loop?.routes
         var topology = Topology(keyspaces: session.pointee.spread.scope == nil ? keyspaces : nil)
         if keyspaces != nil { topology.indexes = node.indexes }
@@ -309,23 +309,24 @@ struct Admission {
 
     // MARK: A migration from Redis
 
-    /// A write that goes to the side which does not have the data is lost. An older state of the data directory may name
-    /// that side, and so may a node that the members no longer ask for its vote.
+    /// Rejects a write unless this node knows the current phase of a migration or conversion, since a write to the side
+    /// without the data is lost. A rolled-back data directory may name the wrong side, and so may a node that the
+    /// members no longer ask for its vote.
     @inline(__always)
     private func checkPhaseIsKnown(toForwardTo destination: Destination) throws(CommandError) {
         guard flags.union(executed?.flags ?? []).mayWrite, !node.admitsPlainly(.write) else { return }
         var gate: WriteGate?
         switch destination {
-        // The source can be reached before any member has had the chance to reveal a rollback.
+        // The Redis source is reachable even before any member could reveal that this directory was rolled back.
         case .source: gate = node[gate: .barred] ?? node[gate: .recovery] ?? node[gate: .starting]
-        // An owner refuses the keys that its keyspace has given back.
+        // No check is needed: the owner itself refuses keys that its keyspace has released.
         case .keyspace: return
         default: if node.cluster.routing.isOutdated.load(ordering: .relaxed) { gate = node[gate: .recovery] }
         }
         if let gate { throw .built(gate.text) }
     }
 
-    /// A script of another database must not change the copy.
+    /// During a migration, a script that runs in another database must not change the copy of the migrated data.
     @inline(never)
     private func checkScriptDuringMigration() throws(CommandError) {
         let written = Self.writtenDatabases(command, arguments, in: session.pointee.database)
@@ -334,7 +335,7 @@ struct Admission {
         }
     }
 
-    /// For a write with a valid arity.
+    /// The databases that a write command may change. Its arity must be valid.
     private static func writtenDatabases(_ command: Command.Reference, _ arguments: Arguments, in database: Int)
         -> [Int]
     {
@@ -348,8 +349,8 @@ struct Admission {
             && Self.writtenDatabases(command, arguments, in: database).contains(where: node.cluster.source.isClosed)
     }
 
-    /// Comes before the routes, so that it holds for all kinds of data. The owner of a strong keyspace does not repeat it,
-    /// because an adoption has to fill the keyspace of a closed database.
+    /// Rejects writes to closed databases. Runs before routing, so that it holds for all kinds of data. The owner of a
+    /// strong keyspace does not repeat it, because an adoption has to fill the keyspace of a closed database.
     @inline(never)
     private func checkClosedDatabases(_ protocolVersion: UInt8) throws(CommandError) {
         guard !session.pointee.strong.isHosted, hasValidArity else { return }
@@ -401,8 +402,8 @@ struct Admission {
         return nil
     }
 
-    /// A member's users are provisional only for the first moments of its process. And after a join, the loop renews
-    /// its sessions in its next turn.
+    /// Whether a session's probation is about to end. A member's users are provisional only while its process starts,
+    /// and after a join the loop renews its sessions in its next turn.
     private var endsProbationSoon: Bool { node[gate: .starting] != nil || !node.users.areProvisional }
 
     private func isPaused(_ loop: LoopConditions, _ declaredRules: (ScriptCall, Arguments) -> ScriptRules?) -> Bool {

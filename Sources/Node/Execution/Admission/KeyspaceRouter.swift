@@ -10,7 +10,8 @@ public struct KeyspaceRouter: ~Copyable {
     private var generation: UInt64 = 0
     private var copy = KeyspaceMap([])
     private var trials: [AdoptionTrial] = []
-    /// A script keeps the map under which it was admitted, unless another executor has done that.
+    /// Whether this executor admits clients' commands itself. If so, a script keeps the map under which it was
+    /// admitted; otherwise the map is refreshed for the script's calls.
     private var admitsClients = false
     /// For each database, the first bytes of its strong keys: the only test that most CRDT commands pay for.
     private let firstBytes = UnsafeMutablePointer<UInt64>.allocate(capacity: Limits.storedDatabases * 4)
@@ -19,7 +20,7 @@ public struct KeyspaceRouter: ~Copyable {
 
     deinit { firstBytes.deallocate() }
 
-    /// Whether the node has ever had a keyspace. The copy is then up to date.
+    /// Refreshes the copy of the node's keyspace map. Returns whether the node has ever had a keyspace.
     @inline(__always)
     private mutating func follow(_ node: Node) -> Bool {
         let latest = node.cluster.keyspaces.generation
@@ -34,7 +35,7 @@ public struct KeyspaceRouter: ~Copyable {
         return firstBytes[database &* 4 &+ first >> 6] >> UInt64(truncatingIfNeeded: first & 63) & 1 == 1
     }
 
-    /// For a command with one key.
+    /// Whether the key of a single-key command is strong.
     @inline(__always)
     mutating func isStrong(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, on node: Node
@@ -71,7 +72,7 @@ public struct KeyspaceRouter: ~Copyable {
             && hasKeyspace(arguments[command.pointee.firstKey], database)
     }
 
-    /// That of the map under which the client's command was admitted.
+    /// The epoch of the keyspace map under which the client's command was admitted.
     public var epoch: Int { copy.epoch }
 
     /// Whether the watched keys may be elsewhere, for a transaction that runs on this executor's partitions.

@@ -33,7 +33,7 @@ public final class RouteTable {
         let from: UInt8
         let to: UInt8
         var partitions: PartitionSet
-        /// Since then requests have been held back.
+        /// When the handover began to hold requests back.
         let startMilliseconds: Int64
         var stage = Stage.draining
         var isTrial = false
@@ -41,7 +41,8 @@ public final class RouteTable {
 
     /// False where every command runs on this node.
     public private(set) var isActive = false
-    /// The partitions that take clients here, and those of them whose commands run here at once.
+    /// `served`: the partitions that accept clients on this node. `atHome`: those of them whose commands run here at
+    /// once.
     public private(set) var served = PartitionSet.all
     public private(set) var atHome = PartitionSet.all
     /// The homes after all handovers; empty unless `isActive`.
@@ -53,7 +54,7 @@ public final class RouteTable {
     private(set) var moving = PartitionSet()
     /// The partitions whose home is in another region.
     public private(set) var inOtherRegion = PartitionSet()
-    /// By node, also after it has left: the partitions that it held last.
+    /// For each node, including those that have left, the partitions that it held last.
     public private(set) var lastHeld: [UInt8: PartitionSet] = [:]
     public var messages: [(link: LinkEnd, id: UInt64, question: Question)] = []
     /// A node may have stopped tracking keys for this loop's clients.
@@ -76,9 +77,11 @@ public final class RouteTable {
 
     /// How long a command waits for a holder before it gets CLUSTERDOWN.
     public static let patienceMilliseconds: Int64 = 5000
-    /// The next home answers after a second at the latest. This is for a node that does not answer at all.
+    /// The timeout of one stage of a handover, for a node that does not answer at all. A working next home answers
+    /// within a second.
     private static let stageMillisecondsMax: Int64 = 2000
-    /// A repeated comparison ends within `patienceMilliseconds`.
+    /// A timed-out handover is repeated only within this time of its start, so that it ends within
+    /// `patienceMilliseconds`.
     private static let repeatMillisecondsMax: Int64 = 2500
     /// Until the other nodes agree on a new home, MOVED could send a client in a circle. Forwarding cannot.
     private static let steadyMillisecondsMin: Int64 = 2000
@@ -179,7 +182,8 @@ public final class RouteTable {
         }
     }
 
-    /// Removes the partitions that have another destination by now, and those on trial whose home cannot stay.
+    /// Removes from each handover the partitions that now have another wanted home, and from each trial those that the
+    /// former home cannot keep.
     private func narrowHandovers() {
         for (index, handover) in handovers.enumerated() {
             let partitions = handover.isTrial ? keepable(in: handover) : handover.partitions

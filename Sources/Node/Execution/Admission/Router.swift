@@ -57,7 +57,7 @@ public struct KeySplit {
 /// The kinds of data that may concern a command.
 public struct Topology {
     var keyspaces: KeyspaceMap?
-    /// Without these, a command for an index spans no keyspace, and its handler refuses to run if it should.
+    /// If nil, an index command is routed to no strong keyspace, and its handler refuses to run if it needed one.
     var indexes: IndexRegistry?
     var isSpread = false
     var migration: MigrationView?
@@ -199,8 +199,8 @@ public struct Router {
             ?? slots.destinationOfTransaction
     }
 
-    /// A queued command goes nowhere yet, but its destination selects the reasons to reject it. Keyspaces may come and
-    /// go until EXEC, so that decides their refusals.
+    /// The destination of a command that is being queued, which only selects the checks that may reject it. Keyspaces
+    /// may come and go before EXEC, so refusals that depend on them are left to EXEC.
     private var queueDestination: Destination {
         if let sourceDestination { return sourceDestination }
         guard let destination = strong.destination else { return slots.joined }

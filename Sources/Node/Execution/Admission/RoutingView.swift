@@ -9,7 +9,8 @@ public struct RoutingView: Equatable {
         public var node: UInt8
         public var held: PartitionSet
         public var takingClients: PartitionSet
-        /// These copies admit nothing under a quota, so a confirmed one is the better home.
+        /// The partitions whose copy is not confirmed yet. It admits nothing under a quota, so a confirmed one is a
+        /// better home.
         public var unconfirmed: PartitionSet
         /// The holder has sent a heartbeat lately.
         public var isResponsive = true
@@ -32,7 +33,7 @@ public struct RoutingView: Equatable {
             hasSlowClock = holding.hasSlowClock
         }
 
-        /// Requests to it may never end.
+        /// The holder is silent or stalled, so requests to it may never be answered.
         public var isFailing: Bool { !isResponsive || isStalled }
 
         /// Orders holders by their fitness to be a home; 0 is best. Stale answers are worse than rejected writes.

@@ -17,7 +17,7 @@ public struct SpreadAdmission {
 
     /// Nil if the command runs here.
     func route(to destination: Destination) -> Route? {
-        // Commands for this node's own partitions join too, so that the parts of a pipeline run side by side.
+        // Even commands for this node's partitions join an open batch, so that the parts of a pipeline run in parallel.
         if session.pointee.openBatch != nil { return command.pointee.reach == .multi ? nil : .forward(destination) }
         switch destination {
         case .thisNode: return runHere(PartitionSet(StoredCode.partition), confinement: .noKey)
@@ -74,7 +74,8 @@ public struct SpreadAdmission {
         return readsAnywhere || command.pointee.spread.describesCopy ? routes.served : routes.atHome
     }
 
-    /// WATCH, MIGRATE and blocking commands go through the loopback, so that a change of home finds them all there.
+    /// Whether the command leaves state at its home, as WATCH, MIGRATE and blocking commands do. These go through the
+    /// loopback link even on this node, so that a change of home finds all of them on links.
     private var keepsStateAtHome: Bool {
         if flags.contains(.runsTransaction) { return session.pointee.watch != nil }
         return !flags.isDisjoint(with: [.notQueued, .noMulti]) || CommandReach.mayBlock(command, arguments)

@@ -11,7 +11,8 @@ import A2RESP
 struct DraftGrowth {
     private var bytes: Int
     private var commandCount = 0
-    /// The log also gets the values that replace others, which take no further memory.
+    /// The size of all arguments so far, for the check of log space. A value that replaces another is logged, although
+    /// it takes no further memory.
     private var argumentBytes = 0
 
     /// A script mostly uses a key several times, so cold values stay loaded up to this size.

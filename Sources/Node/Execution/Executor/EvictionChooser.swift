@@ -4,7 +4,7 @@ import A2Keyspace
 import A2NodeState
 
 public struct EvictionChooser {
-    /// A candidate below this is much warmer than the last one, and causes further samples.
+    /// A candidate with less coldness than this is much warmer than the last one chosen, so more samples are taken.
     private var coldnessMin = 0
     /// The length of the last pause of the background eviction, and what is left of it. A round is due at each tick.
     private var pauseRounds = 0
@@ -16,7 +16,8 @@ public struct EvictionChooser {
 
     mutating func beginBackgroundRound() -> Bool { exchange(&pauseRoundsLeft, with: max(pauseRoundsLeft - 1, 0)) == 0 }
 
-    /// While a member is away, some deletions free nothing. Repeating them at full speed would empty the cache.
+    /// Backs off exponentially after a round that freed no memory. While a member is away some deletions free nothing,
+    /// and repeating them at full speed would empty the cache.
     mutating func endBackgroundRound(hasFreedMemory: Bool) {
         pauseRounds = hasFreedMemory ? 0 : min(2 * pauseRounds + 1, Self.pauseRoundsMax)
         pauseRoundsLeft = pauseRounds

@@ -119,8 +119,9 @@ extension Executor {
             && !keyspaces.isStrong(command, arguments, session, on: node)
     }
 
-    /// The same for MULTI, for a valid command with one key after it, and for the EXEC of such commands. `partition` is
-    /// that key's, and negative for other commands. Returns nil, and does nothing, where `route` has to decide.
+    /// The fast path for MULTI, for a valid single-key command queued after it, and for the EXEC of such commands.
+    /// `partition` is that key's, and negative for other commands. Returns nil, and does nothing, if `route` has to
+    /// decide.
     @inline(never)
     public mutating func followPlainTransaction(
         _ command: Command.Reference, _ arguments: Arguments, partition: Int, reply: UnsafeMutablePointer<ReplyWriter>,

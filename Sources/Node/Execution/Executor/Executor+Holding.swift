@@ -7,7 +7,7 @@ import A2RESP
 
 /// Why a run must be rolled back.
 enum Interruption {
-    /// Another thread holds these.
+    /// The run needs these partitions, which another thread holds.
     case missing(PartitionSet)
     case takesLong
     case failed(CommandError)
@@ -128,7 +128,7 @@ extension Executor {
         return fact
     }
 
-    /// From now on this executor locks none of these.
+    /// Sets the partitions that this executor must not lock, and retries the work that was deferred for the former set.
     public mutating func keepOut(of partitions: PartitionSet) {
         reserved = partitions
         for (partition, errand) in exchange(&errands, with: []) { run(errand, in: partition) }

@@ -41,7 +41,8 @@ extension Executor {
         return isGranted ? nil : .lacksMemory(neededBytes: 2 * bytes, freeBytes: node.memory.grantableBytes(for: .work))
     }
 
-    /// Evicts nothing for a write that could not fit anyway, or while other grants are about to end.
+    /// Evicts about `bytes` for a large write. Returns false, and evicts nothing, if eviction is not allowed, if the
+    /// write could not fit anyway, or if other commands hold grants, which will end soon.
     private mutating func evict(bytes: Int) -> Bool {
         guard node.memory.evictionPolicy != .noEviction, !node.memory.canSpill, takesWrites,
             node.memory.grantedBytes == 0,
@@ -57,8 +58,9 @@ extension Executor {
         return true
     }
 
-    /// An index takes or frees the memory of a write only when it reads the key. If that were left to upkeep, writers
-    /// would pass the limit, and eviction would go on long after it had made room. No partition may be locked.
+    /// Updates the search indexes for the keys that this executor has written; only then does their memory change. If
+    /// that were left to upkeep, writers would pass the limit, and eviction would go on long after it had made room. No
+    /// partition may be locked.
     @inline(never)
     public mutating func indexWrittenKeys() {
         if unindexed.isEmpty { return }
@@ -97,7 +99,8 @@ extension Executor {
         // Only the primary may remove keys.
         if node[gate: .following] != nil { return true }
         let policy = node.memory.evictionPolicy
-        // A queued read gets here too. An eviction is a write, and would fork a node that still collects its earlier ones.
+        // A queued read gets here too. An eviction is a write, and would fork the history of a node that is still
+        // recovering its earlier writes from peers.
         guard takesWrites else { return policy == .noEviction || node.memory.isFarOverLimit }
         // Do not attribute an eviction to the current client.
         let client = writer.take()
@@ -139,7 +142,8 @@ extension Executor {
         return freedBytes > 0
     }
 
-    /// Upkeep has only a part of a loop's time, so the thread that merges evicts too once the process is full.
+    /// Evicts on the thread that merges peers' frames once the process is full, because upkeep gets only part of a
+    /// loop's time.
     @inline(never)
     public mutating func evictForPeers() {
         guard node.memory.evictionPolicy != .noEviction, takesWrites, !node.memory.canSpill else { return }
@@ -147,7 +151,7 @@ extension Executor {
         defer { reserved = former }
         // While a member is away, some deletions free nothing.
         var futileCount = 0
-        // The ceiling can fall by a hundred megabytes at once, and this thread also sends the heartbeats.
+        // Bound the work: the limit can fall by a hundred megabytes at once, and this thread also sends the heartbeats.
         for _ in 0..<16384 {
             guard node.memory.dataBytes > node.memory.mergedBytesMax, futileCount < 16 else { break }
             probe("the thread of the peers evicts")

@@ -15,7 +15,7 @@ extension Executor {
         locking.release(partition)
     }
 
-    /// The same in all partitions. Returns false if one is parked, because its script may have an earlier stamp.
+    /// `raiseFence` for all partitions. Returns false if one is parked, because its script may have an earlier stamp.
     public mutating func raiseFences(tick: UInt64) -> Bool {
         for partition in 0..<Slots.partitionCount {
             guard acquireUnlessParked(partition) else { return false }
@@ -109,7 +109,7 @@ extension Executor {
             hasMetWaiters = true
             node.listeners[header.partition].wakeStalledReaders(node.clientEvents)
         }
-        // Write these before any peer learns that the deadline arrived here and can reclaim the collection.
+        // Write the amendments before any peer learns that the deadline arrived here and can reclaim the collection.
         writeAmendments(header.partition)
         compactionRehearsal.run(in: partitions[header.partition])
         locking.release(header.partition)

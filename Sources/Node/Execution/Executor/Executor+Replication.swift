@@ -27,7 +27,8 @@ extension Executor {
         }
         partitions[partition].pointee.startCounting()
         enter(.startsCounting(partition: partition))
-        // A replay would bring the expired values back, and a peer that never saw them would not remove them.
+        // Log the whole state. Otherwise a replay would bring back the expired values that were dropped, and a peer
+        // that never saw them would not remove them.
         if partitions[partition].pointee.hasForgottenExpired { enterWhole(partition) }
     }
 
@@ -102,7 +103,7 @@ extension Executor {
     }
 
     private static var briefJoinBytesMax: Int { 1 << 20 }
-    /// About a millisecond's worth.
+    /// Joining this many cells takes about a millisecond.
     private static var briefJoinCellsMax: Int { 2048 }
     static var sliceCellsMax: Int { 256 }
 
@@ -119,7 +120,7 @@ extension Executor {
         _ partition: Int, state body: LargeBody, staged: StagedBase? = nil, limit: Stamp,
         adoptsOwnWrites: Bool
     ) throws(JoinShortage) -> StateJoinOutcome {
-        // A state may bring the deletions that a full node waits for.
+        // Ask as for a removal, because a state may bring the deletions that a full node is waiting for.
         let grant = MemoryGrant(on: node, for: .removal)
         func require(_ bytes: Int) throws(JoinShortage) {
             do { try grant.grow(to: bytes) } catch { throw JoinShortage(neededBytes: bytes) }
@@ -198,7 +199,7 @@ extension Executor {
             ?? partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)
         if case .joined = outcome {
             partitions[partition].pointee.claims.noteStateTransfer()
-            // A node that takes a partition back continues its own frames there.
+            // A node that holds a partition again must continue after its own earlier writes, which the state contains.
             if adoptsOwnWrites || partitions[partition].pointee.phase == .filling {
                 partitions[partition].pointee.causal.adoptOwnWrites()
             }

@@ -29,7 +29,8 @@ extension Executor {
             partitions[$0].pointee.closeEmptyDraft()
             locking.release($0)
         }
-        // The command needs less in one piece, and gets the error there if that is too much as well.
+        // Without memory for slices, run the command in one piece. That needs less, and reports the error if it fails
+        // too.
         guard (try? grant.grow(to: neededBytes)) != nil else { return run(&self) }
         defer { grant.end() }
         var names: Set<[UInt8]> = []
@@ -49,7 +50,7 @@ extension Executor {
         node.scripts.copiedKeys.withLock { $0 = [] }
     }
 
-    /// A key of the private partition needs no lock.
+    /// Runs `body` with the key's partition locked. A key of the private partition needs no lock.
     private func lend<Result>(_ key: KeyHandle, _ body: () -> Result) -> Result {
         let index = Slots.partition(of: key.name)
         return key.isIn(partitions[index]) ? slice(of: index, body) : body()
@@ -64,7 +65,8 @@ extension Executor {
         var position: UInt64? = 0
         while let start = position {
             let isRead = lend(source) {
-                // A watch does not detect the expiry of a type that hides another.
+                // Give up if concurrent writes gave the key several types: a watch does not detect the expiry of the
+                // visible one.
                 guard case .found(let cells) = source.peekCollection(type), !cells.isContested,
                     !PreparedStore.hasChanged(source)
                 else { return false }

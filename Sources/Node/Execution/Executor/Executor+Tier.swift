@@ -14,7 +14,8 @@ extension Executor {
         func lend(_ index: Int, to body: (UnsafeMutablePointer<Partition>) -> Void) {
             guard !reserved.contains(index), acquireUnlessParked(index) else { return }
             body(node.partitions[index])
-            // Upkeep has a quarter of a loop's time, in which it cannot keep up with a join.
+            // While loading, return the memory at once: upkeep gets a quarter of a loop's time, too little to keep up
+            // with a join.
             if node.isLoading { node.partitions[index].returnSpilledMemory() }
             locking.release(index)
         }
@@ -93,7 +94,8 @@ extension UnsafeMutablePointer<Partition> {
     /// Compacts the partition after a step of spilling. This can take milliseconds, so no client may be waiting.
     func returnSpilledMemory() {
         while pointee.freeAbandoned(bucketsMax: 4096) {}
-        // A pass holds a part of its partition twice, so passes in all partitions at once would exceed the limit.
+        // Finish the pass now. It holds part of its partition twice, so passes in all partitions at once would exceed
+        // the limit.
         while pointee.compact(stepsMax: 4096) {}
     }
 }

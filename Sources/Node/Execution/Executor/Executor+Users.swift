@@ -12,7 +12,7 @@ extension Executor {
         locking.release(StoredUsers.partition)
     }
 
-    /// Call after a change that the engine does not announce. Their partition must be locked.
+    /// Call after a change of the system databases that the engine does not announce. Their partition must be locked.
     func rereadSystemDatabases() {
         node.scripts.noteChange(of: .all)
         readUsers()

@@ -86,7 +86,7 @@ extension Executor {
         return hasMore
     }
 
-    /// The Unix time from which a partition that nothing changes needs `maintain` without delay.
+    /// The Unix time at which the partition next needs `maintain` if nothing changes it; `.min` if it needs it now.
     public func urgentMaintenanceMilliseconds(_ index: Int) -> Int64 {
         if reserved.contains(index) { return .min }
         return sliceUnlessParked(of: index) {

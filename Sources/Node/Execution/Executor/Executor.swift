@@ -15,7 +15,7 @@ import Synchronization
 public struct Executor<Locking: PartitionLocking>: ~Copyable {
     public let node: Node
     public let locking: Locking
-    /// The node's, or on the runner those of `KeyspaceRouter.scope`.
+    /// The node's partitions; on a strong keyspace's runner, those of `KeyspaceRouter.scope`.
     public var partitions: PartitionArray
     public var keyspaces = KeyspaceRouter()
     public let context: UnsafeMutablePointer<ExecutionContext>
@@ -52,7 +52,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     public internal(set) var reserved = PartitionSet()
     /// Set on the script thread; see `ParkedPartitions`.
     public var parksPartitions = false
-    /// Replication has come across a partition with blocked clients.
+    /// Set when a replication step has found a partition with blocked clients.
     public var hasMetWaiters = false
     var errands: [(partition: Int, errand: Errand)] = []
     /// Opened by the thread's first script.
@@ -123,7 +123,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             return call.effect
         }
         held = partitions(of: command, arguments)
-        // The cache misses of atomic operations would not overlap.
+        // Prefetch first, because the cache misses of the locks' atomic operations would not overlap.
         held.forEach { partitions[$0].prefetchState() }
         held.forEach { locking.acquire($0) }
         if command.pointee.flags.contains(.copiesElements), takesTooLong(call) {
@@ -258,7 +258,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         count(&call, ticks: elapsed)
     }
 
-    /// The slices of a walk are charged to its command. Those of the tools would only fill the slow log.
+    /// Returns true if the command is counted when its walk ends, including the time of all slices. That applies only
+    /// to applications' commands, because the walks of the tools would just fill the slow log.
     @inline(never)
     private func leavesCountToWalk(_ call: borrowing Invocation, ticks: UInt64) -> Bool {
         guard case .walk(let walk) = call.effect, call.command.pointee.flags.contains(.ofApplications) else {
@@ -319,7 +320,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         let counters = LoadSampler.Counters(
             outputBytes: call.replyPointer.pointee.outputBytes, misses: context.pointee.keyspaceMisses,
             endTicks: ticksAtStart)
-        // `noteSlow` records each slow command.
+        // Slow commands are skipped here, because `noteSlow` records every one of them.
         if let load = loadSampler.take(weight: samplePace.weight, ticks: ticks, counters),
             call.command.pointee.flags.contains(.ofApplications),
             ticks <= node.statistics.slowTicks.load(ordering: .relaxed)

@@ -14,7 +14,7 @@ public final class FrameBatch {
 }
 
 struct FrameWriter: ~Copyable {
-    /// Takes the place of the backlog.
+    /// Set for a strong keyspace, whose frames go into this batch instead of the backlog.
     private let batch: FrameBatch?
     private let backlog: Backlog
     private var header = ByteBuffer(capacity: 256)
@@ -28,7 +28,8 @@ struct FrameWriter: ~Copyable {
     init(backlog: Backlog, batch: FrameBatch?) {
         self.backlog = backlog
         self.batch = batch
-        // All frames of a batch count as large: they need no checksum of their own, and CRDT writes no further test.
+        // With a batch, every frame takes the path for large frames. Such frames need no checksum of their own, and
+        // CRDT writes are spared an extra test for the batch.
         recordBytesMax = batch != nil ? -1 : min(backlog.frameBytesMax - 4096, Limits.backlogFrameBytesMax)
     }
 

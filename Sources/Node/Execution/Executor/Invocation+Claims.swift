@@ -11,7 +11,7 @@ extension Invocation {
         guard isInTransaction || arguments.count >= command.pointee.claimingArgumentCountMin else { return }
         if firstKeyPartition >= 0 {
             if partitions[firstKeyPartition].pointee.isStandalone { return }
-            // INCR alone is the common case.
+            // Fast path for a plain INCR, the common case: it claims nothing unless this client has created the key.
             if !isInTransaction, case .increments = command.pointee.claims, session.createdKeyHash != firstKeyHash {
                 return
             }

@@ -23,7 +23,8 @@ extension Executor {
         for key in waiter.keys { run(.removeWaiter(key), in: partitions.index(of: key)) }
     }
 
-    /// `ClientEvent.look`. The caller has checked that clients may write.
+    /// Handles `ClientEvent.look`: tries to serve the clients blocked on `key`, with the partitions `others` locked
+    /// too. The caller has checked that clients may write.
     public mutating func look(at key: WaitedKey, with others: PartitionSet) {
         held = others.union(PartitionSet(partitions.index(of: key)))
         if held.intersects(reserved) { return }
@@ -82,7 +83,7 @@ extension Executor {
                     break
                 }
                 if run(for: waiter), let destination = waiter.destination { ready.append(destination) }
-                // No element is in this node's turn, so the next client would find none either.
+                // This node may take no element in its current turn, so the next client would find none either.
                 if !waiter.isClaimed, !queue.hasReaders { break }
             }
         }

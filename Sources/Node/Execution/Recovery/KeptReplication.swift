@@ -21,7 +21,7 @@ import A2PeerWire
 /// The cluster that a directory belongs to.
 public struct KeptCluster: Equatable, Sendable {
     public var id: ClusterID?
-    /// The data is incomplete. Without an id, it belongs to a cluster that the node has abandoned.
+    /// The data is incomplete. If `id` is nil, the data belongs to a cluster that the node has abandoned.
     public var isLoading: Bool
     public var promises: [NodeIDHolder]
     /// The replica ids that only this directory may use or give away.
@@ -43,7 +43,7 @@ public struct KeptReplication: Equatable, Sendable {
     public var isUnsure: Bool
     public var cluster: KeptCluster
     public var hasBookedMeters = false
-    /// Nil for the directory's own incarnation.
+    /// The incarnation by which peers know the node; nil if that is the directory's own.
     public var incarnation: UInt128?
     public var home: UInt64
 

@@ -59,7 +59,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     private var spiller = Spiller()
 
     private static var framesBetweenSettling: Int { 4096 }
-    /// A pass moves a quarter of an arena at most.
+    /// One pass of compaction moves at most a quarter of an arena.
     private static var compactionPassesMax: Int { 4 }
 
     /// `countsOthers`: the node had met peers before the snapshot, or there is no snapshot.
@@ -98,7 +98,8 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         partition >= share && partition < shareEnd && (partition - share) % shareCount == 0
     }
 
-    /// The entries of a partition that is dropped later may precede the snapshot's record of that.
+    /// Whether this replayer applies the partition's entries. A partition that the snapshot records as dropped is
+    /// skipped, although the log may still have entries from before the drop.
     @inline(__always)
     private func isReplayed(_ partition: Int) -> Bool { isOwn(partition) && partitions[partition].pointee.phase.isHeld }
 
@@ -148,8 +149,9 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         return true
     }
 
-    /// A state's collections are packed only at its end, which leaves up to half of the arena unused. The next
-    /// partition should reuse that memory, or a node would need more to start than to run.
+    /// Spills and compacts a partition after its state is loaded. Collections are packed only at the state's end, which
+    /// leaves up to half of the arena unused. The next partition should reuse that memory, or a node would need more to
+    /// start than to run.
     private mutating func finishState(of index: Int) {
         if node.memory.hasTier { spill(after: index) }
         let partition = partitions[index]
@@ -243,7 +245,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         framesSinceSettling = 0
         forEachOwn { index in
             partitions[index].pointee.settleWhatIsStable(&context.pointee)
-            // No loop runs yet, and the log of a cache may replace all its data.
+            // Free and compact here: no loop does upkeep yet, and the log of a cache may replace all its data.
             _ = partitions[index].pointee.freeAbandoned(bucketsMax: Self.framesBetweenSettling)
             _ = partitions[index].pointee.compact(stepsMax: Self.framesBetweenSettling)
             node.memory.report(partitions[index])

@@ -14,9 +14,9 @@ import A2PeerWire
 public struct PastEnd: Sendable {
     /// Which writes count by their stamps, although they were logged after the time.
     public enum LateWrites: Sendable {
-        /// The logs of the other authors are replayed too, each by its own clock.
+        /// Only this node's own writes. The logs of the other authors are replayed too, each by its own clock.
         case own
-        /// All but those in a state that also has later writes.
+        /// All writes except those that arrived in a state together with later writes.
         case separable
         case all
     }
@@ -74,7 +74,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
     private let end: PastEnd
     private var courses: [Course]
     private var hasPassedTime = false
-    /// The latest values from the log.
+    /// The latest cut and fences that the log has recorded.
     private var cut = Stamp.zero
     private var fences = VersionVector()
     /// Replicas whose writes around the target arrived in a state, mixed with later ones. The result may lack some.

@@ -66,7 +66,7 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
     private let clusterID: ClusterID?
     private let slices = Slices()
 
-    /// One buffer serves all partitions, because the allocator would keep each that has held a large string for a while.
+    /// One buffer serves all partitions, because the allocator would retain every buffer that has held a large string.
     private final class Slices {
         var buffer = ByteBuffer(capacity: 256 * 1024)
     }
@@ -78,7 +78,8 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
         self.bucketsMax = bucketsMax
     }
 
-    /// Read before the first partition is written. Partitions leave standalone mode in index order.
+    /// The metadata for the snapshot; read it before the first partition is written. It comes from the last partition,
+    /// because partitions leave standalone mode in index order.
     public var origin: SnapshotOrigin {
         let last = Slots.partitionCount - 1
         locking.acquire(last)

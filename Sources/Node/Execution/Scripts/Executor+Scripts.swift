@@ -223,7 +223,9 @@ extension Executor {
         node.scripts.libraries.hasDue && openLua()?.lua.libraries.examineNext() == true
     }
 
-    /// Whether the command that was just handed over needs all libraries examined.
+    /// Returns and clears the flag that the command just passed to the script thread was interrupted while discovering
+    /// the functions of stored libraries. That thread finishes the discovery first, so the command holds no partitions
+    /// during it.
     public func takeAwaitsLibraries() -> Bool {
         guard let host = scripts?.run else { return false }
         return exchange(&host.awaitsLibraries, with: false)

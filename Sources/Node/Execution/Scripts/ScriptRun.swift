@@ -50,7 +50,8 @@ struct ScriptCaller {
     var isShortOfMemory: Bool
     let ticksAtStart: UInt64
 
-    /// On spread data, this node may hold no other slot than that of the script's KEYS.
+    /// The interruption for a call that leaves the slot of the script's KEYS, or nil. On spread data, this node may
+    /// hold no other slot.
     @inline(__always)
     fileprivate func leavesSlot(_ command: Command.Reference, _ arguments: Arguments, on node: Node) -> Interruption? {
         let confinement = session.pointee.spread.confinement
@@ -68,7 +69,7 @@ final class ScriptRun: ScriptHost {
     /// The reply buffer for the commands that a script calls.
     private let reply = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
     private let noBlocks = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
-    /// The compiler specializes these for the executor's type. It would not specialize the methods of a generic class.
+    /// Closures, because the compiler specializes them for the executor's type, unlike the methods of a generic class.
     private let ticks: () -> UInt64
     private let runCommand: (Arguments, inout ScriptCaller, UnsafeMutablePointer<ReplyWriter>) -> Bool
     /// The command that uses Lua. Nil between commands, and while a library is examined in the background.

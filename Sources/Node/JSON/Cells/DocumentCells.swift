@@ -26,7 +26,7 @@ enum EditKind: UInt8 {
     case replacement
     /// A counter that is added to a number.
     case sum
-    /// A double has been added to an integer.
+    /// Marks an integer to which a double has been added.
     case fraction
     /// Bytes that were appended to a string. The rest is a `ListName`.
     case tail
@@ -37,7 +37,7 @@ struct NodeName: Hashable {
     var offset = 0
 
     static var prefixBytes: Int { 21 }
-    /// Beyond every node of a value.
+    /// An offset greater than that of any node in a value.
     static var offsetMax: Int { Int(UInt32.max) }
 
     /// Lends the name of an edit of this node. `kind` is the raw value of an `EditKind`, or a bound for those.
@@ -80,7 +80,7 @@ struct ValueCell {
     let order: ByteView
     let packed: ByteView
 
-    /// Keeps the content from spelling an integer, which a block would store as one.
+    /// A byte that keeps the content from looking like an integer, which a block would store as a number.
     private static var marker: UInt8 { 1 }
     static var headBytesMax: Int { 32 }
 
@@ -156,7 +156,7 @@ enum DocumentCells {
         if case .stored(let cells) = self { cells.mayBeEarly(place) } else { false }
     }
 
-    /// For a cell in the range of one kind.
+    /// Passes the part of a cell's name that follows the node's name and the kind of edit.
     func withRest<Result>(at place: Int, _ body: (ByteView) -> Result) -> Result {
         withCell(at: place) { name, _ in body(name.dropFirst(NodeName.prefixBytes)) }
     }

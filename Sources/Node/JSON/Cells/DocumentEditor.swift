@@ -24,8 +24,8 @@ public struct DocumentEditor {
     private let grant: CommandGrant?
     /// The number of nodes that the command's path has matched. They stay in memory until the commit.
     public var matchCount = 0
-    /// Set by JSON.MERGE, whose objects also take the members that other regions write concurrently. Such a member can
-    /// arrive before the object that its author has seen.
+    /// Set by JSON.MERGE, whose new objects must keep the members that other regions write concurrently. Such a
+    /// member's edit can arrive before the object to which its author added it.
     var keepsEarlyEdits = false
     private var changes: [Change] = []
     /// The nodes that the changes remove or replace.
@@ -242,7 +242,8 @@ public struct DocumentEditor {
         return .double(total.double)
     }
 
-    /// False for the exact copy of a Redis server, and where rounding would erase a number that a client has stored.
+    /// Whether the sum may be rounded to an `Amount`. False for the exact copy of a Redis server, and where rounding
+    /// would turn a number that a client has stored into zero.
     private func mayRound(_ number: DocumentNode, to total: Amount) -> Bool {
         guard document.key.mayHaveConcurrentWrites, let present = number.number else { return false }
         let isBelowPrecision =
@@ -258,7 +259,7 @@ public struct DocumentEditor {
         let weight = 2 * (root.cells.count * Self.cellBytes + writtenBytes + droppedBytes)
         var folds = document.key.isStandalone && hasChanges && weight >= root.packed.bytes.count
         if folds, !replacesRoot {
-            // Without memory for the copies of the document, a later command folds it.
+            // Folding copies the document. If there is no memory for that, a later command folds it.
             let bytes = workingBytes + 4 * root.packed.bytes.count + 2 * root.cells.count * Self.cellBytes
             do { try grant?.grow(to: bytes) } catch { folds = false }
         }

@@ -4,7 +4,7 @@ import A2CRDT
 import A2Keyspace
 
 extension DocumentNode {
-    /// Only cells that no author can have written lie deeper than the limit.
+    /// The depth limit only guards against malformed cells: no valid write nests deeper.
     private var mayHaveChildren: Bool { packed.kind.isContainer && depth < PackedValue.depthMax }
 
     private var isCleared: Bool { place(of: .cleared) != nil }
@@ -24,10 +24,11 @@ extension DocumentNode {
         return left + written.count - cells.count(ofNode: name.name(of: .member)) { coveringCount(among: written) }
     }
 
-    /// Fewer members are counted again for each command.
+    /// The count of covering members is cached from this many members on; with fewer, each command recounts them.
     private static var keptCountMin: Int { 32 }
 
-    /// The members that cover a packed one, and so must count once. Each of the smaller group is looked up in the other.
+    /// How many written members replace a packed member of the same name, and so must not be counted twice. Each member
+    /// of the smaller group is looked up in the other.
     private func coveringCount(among written: CellPlaces) -> Int {
         if written.count <= packed.count { return written.count { cells.withRest(at: $0, packedMember) != nil } }
         var count = 0
@@ -109,7 +110,7 @@ extension DocumentNode {
             try body(DocumentNode(cell: cell, of: self, packedIndex: index))
         }
         let added = written.filter { !covering.contains($0) }.map { (ValueCell(cells.content(at: $0)).order, $0) }
-        // Places depend on which cells this node has packed, so names decide between equal orders.
+        // Break ties by name, because a cell's place depends on which cells this node has packed.
         let ordered = added.sorted { left, right in
             left.0 == right.0
                 ? cells.name(at: left.1).lexicographicallyPrecedes(cells.name(at: right.1)) : left.0 < right.0
@@ -161,7 +162,8 @@ extension DocumentNode {
             if packed.count == 0 { return number }
             return number + packedCount(before: cells.withRest(at: cells.place(at: number, among: added), packedIndex))
         }
-        // At most all packed elements precede an added one.
+        // The index of an added element exceeds its number among the added ones by at most the count of packed
+        // elements.
         let candidates = min(max(index - packed.count, 0), added.count)..<min(index, added.count)
         let number = candidates.firstSorted { rank(ofAdded: $0) >= index }
         if number < added.count, rank(ofAdded: number) == index {

@@ -126,7 +126,7 @@ public final class DocumentNode {
         var builder = PackedBuilder(capacity: packed.bytes.count + 64)
         builder.append(self)
         let result = try body(PackedValue(builder.view))
-        // This keeps the bytes alive until here.
+        // Using the builder here keeps its bytes alive while `body` runs.
         builder.truncate(to: 0)
         return result
     }

@@ -38,7 +38,7 @@ extension DocumentEditor {
 
     private mutating func replace(_ node: DocumentNode, by value: ParsedValue) throws(CommandError) {
         guard value.isWrittenByMember(in: document.key) else { return try replace(node, with: value) }
-        // The regions that have seen the same former value share the new object.
+        // Regions that replace the same former value compute the same salt, and so share the new object.
         let salt = ValueCell.salt(ofNew: node.name.name(of: .replacement))
         let cellName = try replace(node, with: .emptyObject, salt: salt)
         try addMembers(of: value, to: NodeName(cellName: cellName, salt: salt))
@@ -110,7 +110,7 @@ extension PackedValue {
         kind == .object ? children.reduce(1) { $0 + $1.value.cellCountAsPatch } : 1
     }
 
-    /// A patch applied to nothing. The depth of the whole patch has been checked.
+    /// The result of applying this patch to a missing value. The caller has checked the depth of the whole patch.
     fileprivate var withoutNulls: ParsedValue {
         var builder = PackedBuilder(capacity: bytes.count + 16)
         builder.append(withoutNulls: self)

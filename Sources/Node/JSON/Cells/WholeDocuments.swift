@@ -58,7 +58,7 @@ extension DocumentNode {
     fileprivate func markEdits(_ isUsed: inout [Bool]) {
         if let cell = place.cell { isUsed[cell] = true }
         guard hasEdits else { return }
-        // A replacement is used only if its element is.
+        // A replacement counts as used only if the element that it replaces is still visible.
         let replacements = places(of: .replacement)
         for place in cells.ownPlaces(of: name) where !replacements.contains(place) { isUsed[place] = true }
         forEachChild { $0.markEdits(&isUsed) }
@@ -93,7 +93,8 @@ extension ParsedValue {
 }
 
 extension RDBItem {
-    /// The reader does not look into the text of a document. `value` is the reader's.
+    /// Turns a JSON item into `unsupported` if a2 cannot store its text, which the RDB reader does not check. `value`
+    /// is the item's value from that reader.
     public func checkingDocument(_ value: ByteView) -> RDBItem {
         guard case .collection(.json, _) = self, ParsedValue(parts: value) == nil else { return self }
         return .unsupported("JSON document that is invalid or nested too deeply")

@@ -10,16 +10,16 @@ public struct PathEvaluator {
     private let root: DocumentNode
     private let memory: RequestMemory
     private let grant: CommandGrant?
-    /// For all paths that this evaluator is given. A step visits one node.
+    /// The remaining budget, shared by all paths that this evaluator is given. A step visits one node.
     private var stepsLeft = Self.stepsMin
     private var hasMeasuredDocument = false
     private let mayTakeLong: Bool
     /// The nodes that the results so far keep alive.
     private var keptCount = 0
 
-    /// Any document allows a few milliseconds of work, and a large one as much as reading it a few times.
+    /// The budget for any document: a few milliseconds of work. A large one also gets enough to read it a few times.
     private static var stepsMin: Int { 1 << 14 }
-    /// An event loop takes this many, in about a millisecond.
+    /// The most steps that run on an event loop; they take about a millisecond.
     private static var briefSteps: Int { workLimit(1 << 12, small: 4) }
     private static var stepsPerByte: Int { 4 }
     private static var stepsMax: Int { 1 << 23 }
@@ -91,7 +91,8 @@ public struct PathEvaluator {
     {
         let countBefore = found.count
         for selector in segment.selectors { try apply(selector, to: node, &found) }
-        // Such matches may overlap, so the command's work on them is not bounded by the size of the document.
+        // Charge for each match's size: such matches may overlap, so the document's size does not bound the work on
+        // them.
         for match in found[countBefore...] where segment.descends || segment.selectors.count > 1 {
             try spend(steps: match.packed.bytes.count / Self.bytesPerStep + match.edits.count)
         }
@@ -100,7 +101,7 @@ public struct PathEvaluator {
             try spend(steps: 1)
             if child.kind.isContainer { try apply(segment, to: child, &found) }
         }
-        // A match keeps its ancestors.
+        // A match keeps its ancestors in memory, so count this node too.
         if found.count > countBefore { try keepNode() }
     }
 
@@ -186,7 +187,7 @@ public struct PathEvaluator {
         }
     }
 
-    /// Packed. Nil unless the operand has exactly one value.
+    /// The operand's value in packed form. Nil unless the operand has exactly one value.
     private mutating func value(of operand: DocumentPath.Operand, for node: DocumentNode) throws(CommandError)
         -> [UInt8]?
     {

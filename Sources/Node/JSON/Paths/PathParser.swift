@@ -12,7 +12,7 @@ struct PathParser {
     private var depth = 0
 
     private static var bytesMax: Int { 64 << 10 }
-    /// For filters and parentheses inside each other.
+    /// The deepest nesting of filters and parentheses.
     private static var depthMax: Int { 16 }
     private static var signs: ByteView { ByteView(".[]()*?,'\"<>=!&|") }
 
@@ -26,7 +26,7 @@ struct PathParser {
         return segments
     }
 
-    /// The byte here; 0 at the end, which no caller accepts.
+    /// The byte at the current position; 0 at the end, which no caller accepts.
     private var current: Unicode.Scalar { Unicode.Scalar(at < text.count ? text[at] : 0) }
 
     private mutating func take(_ sign: StaticString) -> Bool {

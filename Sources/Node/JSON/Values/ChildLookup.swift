@@ -9,7 +9,8 @@ struct ChildLookup {
 
     private static var stride: Int { 16 }
 
-    /// A smaller value may be in a block, where its changes are not noticed.
+    /// Whether a container is large enough for a lookup. A smaller value may be stored in a block, where a change would
+    /// go unnoticed and leave the lookup stale.
     static func isWorthwhile(for container: PackedValue) -> Bool {
         container.count >= 4 * stride && container.bytes.count > 4096
     }

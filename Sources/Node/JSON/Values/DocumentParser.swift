@@ -41,7 +41,8 @@ struct DocumentParser: ~Copyable {
     private var unescaped = ByteBuffer(capacity: 16)
     private let grant: CommandGrant?
 
-    /// The builder may grow, and is copied at the end. The members of one object are listed to find repeated names.
+    /// The memory for parsing a text. The builder may grow and is copied at the end, and the members of one object are
+    /// listed to find repeated names.
     fileprivate static func workingBytes(textBytes: Int, memberCount: Int) -> Int { 4 * textBytes + 200 * memberCount }
 
     init(_ text: ByteView, capacity: Int, grant: CommandGrant? = nil) {
@@ -50,7 +51,7 @@ struct DocumentParser: ~Copyable {
         builder = PackedBuilder(capacity: capacity)
     }
 
-    /// The byte here; 0 at the end, which no caller accepts.
+    /// The byte at the current position; 0 at the end, which no caller accepts.
     @inline(__always) private var current: UInt8 { at < text.count ? text.start[at] : 0 }
 
     /// Skips white space. Nil at the end.
@@ -73,7 +74,7 @@ struct DocumentParser: ~Copyable {
         return .built("\(message) at line \(1 + read.count { $0 == 10 }) column \(column)")
     }
 
-    /// For the byte here, or for the end of the text inside `construct`.
+    /// The error for an unexpected byte at the current position, or for the end of the text inside `construct`.
     func unexpected(_ message: String, in construct: String) -> CommandError {
         error(at < text.count ? message : "EOF while parsing \(construct)", end: at + 1)
     }
@@ -215,7 +216,8 @@ struct DocumentParser: ~Copyable {
         digits[0] != UInt8(ascii: "-") && UInt64(digits.string) != nil
     }
 
-    /// Most clients send the shortest form, and an embedding has a thousand such numbers. A tiny one gets an exponent.
+    /// Whether a decimal is already in its printed form and needs no conversion. Most clients send that shortest form,
+    /// and an embedding has a thousand such numbers. A tiny number is printed with an exponent.
     private static func printsAsWritten(_ decimal: ByteView) -> Bool {
         let magnitude = decimal.dropFirst(decimal[0] == UInt8(ascii: "-") ? 1 : 0)
         return PlainDecimal(magnitude)?.isShortest == true

@@ -7,7 +7,8 @@ public struct PackedBuilder: ~Copyable {
 
     /// A container begins with room for two varints of this length.
     static var paddedBytes: Int { 5 }
-    /// A larger container keeps that room, so that deep nesting does not move its bytes once for each level.
+    /// A container of up to this size is moved to close the padding of its header. A larger one keeps the padding, so
+    /// that deep nesting does not move its bytes once for each level.
     private static var movedBytesMax: Int { 8 << 10 }
 
     public init(capacity: Int = 256) { bytes = ByteBuffer(capacity: capacity) }
@@ -56,7 +57,7 @@ public struct PackedBuilder: ~Copyable {
             out.write(padded: (length + Self.paddedBytes) << 3 | Int(kind.rawValue))
             return out.write(padded: count)
         }
-        // Each child has at least one byte, so the count needs two at most.
+        // Each child takes at least one byte, so the count's varint needs at most two bytes.
         out.write(varint: UInt64((length + (count < 128 ? 1 : 2)) << 3 | Int(kind.rawValue)))
         out.write(varint: UInt64(count))
         a2_memory_move(out, children, length)

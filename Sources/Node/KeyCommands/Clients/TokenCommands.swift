@@ -31,9 +31,10 @@ let tokenCommands: [Command] = [
     },
 ]
 
-/// The latest write of this node in a partition is at least as late as the client's.
+/// Builds a token from this node's latest write in each partition, which is at least as late as the client's.
 private final class TokenWalk: Walk {
-    /// An earlier home may have taken the client's write, so the writes of all replicas count.
+    /// Set if another node asks. The writes of all replicas then count, because an earlier home may have taken the
+    /// client's.
     private let isForOtherNode: Bool
     private var found = SessionToken()
 

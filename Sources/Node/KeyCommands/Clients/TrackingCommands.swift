@@ -14,7 +14,7 @@ func clientTracking(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.isWord(2, "on") else { throw .syntax }
     let present = call.session.tracking
     let broadcasts = modes.contains(.broadcast)
-    // The client would hear the names of the keys that the node loads.
+    // With BCAST, a client whose login is not verified yet would learn the names of the keys that the node loads.
     if broadcasts, call.session.isOnProbation { throw .loading }
     if !broadcasts, !wanted.prefixes.isEmpty { throw .fixed("ERR PREFIX option requires BCAST mode to be enabled") }
     if let present, (present.mode == .broadcast) != broadcasts {

@@ -54,7 +54,8 @@ extension Invocation {
         }
     }
 
-    /// A command of one key evaluates its paths before it writes or replies, so it can begin again on another thread.
+    /// A single-key command evaluates its paths before it writes or replies, so it can restart on another thread if
+    /// that takes long.
     func evaluator(_ root: DocumentNode, isGranted: Bool = false) -> PathEvaluator {
         PathEvaluator(
             root: root, memory: RequestMemory(node), grant: isGranted ? nil : grant,

@@ -171,7 +171,7 @@ private func setSeveral(_ call: inout Invocation) throws(CommandError) {
         try call.requireGrant(bytes: workingBytes)
         writes.append(write)
     }
-    // Only an earlier write to the same key can make one fail now. Redis skips that one too.
+    // A write can now fail only because of an earlier write to the same key. It is then skipped, as in Redis.
     for write in writes { _ = try? write.run(call, event: "json.mset", isGranted: true) }
     call.reply.ok()
 }

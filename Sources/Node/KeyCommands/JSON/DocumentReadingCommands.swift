@@ -82,7 +82,7 @@ private func get(_ call: inout Invocation) throws(CommandError) {
                 throw .quoting("ERR a2's JSON does not support FORMAT ", format, "")
             }
         } else if !call.arguments.isWord(index, "noescape") {
-            // Old clients send NOESCAPE, and only quotes, backslashes and control characters are ever escaped.
+            // NOESCAPE from old clients is ignored: only quotes, backslashes and control characters are ever escaped.
             let path = try call.path(index)
             pathBytes += path.footprintBytes
             try call.requireMemory(temporaryBytes: pathBytes)

@@ -76,9 +76,9 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
 /// lowest bits of a cursor count the keyspaces that have ended, and a call ends at a position that leaves them free. A scan with
 /// another count starts again. So does one that an ADOPT has sent to a keyspace with a cursor for CRDT keys.
 private struct ScanEra {
-    /// 0 inside a keyspace.
+    /// The low bits that this era puts into a cursor; 0 inside a strong keyspace.
     let mark: UInt64
-    /// On spread data, a home of release 0.11 may have made the cursor.
+    /// Whether a cursor without a mark is valid. On spread data, a home that runs release 0.11 may have made it.
     private let acceptsUnmarked: Bool
 
     private static let mask = ScanCursor.eraMask
@@ -167,7 +167,8 @@ private final class ScanWalk: Walk {
     var finishesPartition = false
     var author: CursorAuthor?
     var era: ScanEra?
-    /// The cursor then names the next partition, whose home continues. Otherwise other partitions are skipped.
+    /// Whether the call ends at the first partition outside its scope, so that the cursor names that partition and its
+    /// home continues. Otherwise such partitions are skipped.
     var stopsAtScopeEnd = false
     /// Set once the call has enough keys, and only has to reach a position that its cursor can name.
     private var end: UInt64?
@@ -178,7 +179,8 @@ private final class ScanWalk: Walk {
     private var seen: Int64 = 0
     private var bucketsVisited: Int64 = 0
     private let found: BulkList
-    /// At first, the cursor that follows the last partition.
+    /// The cursor to reply with. It starts as the cursor that follows the last partition, and is set if the walk stops
+    /// earlier.
     var nextCursor: UInt64 = 0
 
     /// Bounds the buckets visited per requested key, since the table may be sparse or few keys may match.

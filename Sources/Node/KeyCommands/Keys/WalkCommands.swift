@@ -128,7 +128,7 @@ private func randomKey(_ call: inout Invocation) throws(CommandError) {
     let node = call.node
     let walk = RandomKeyWalk(database: database, listable: call.listableKeys)
     for reply in call.session.strong.gathered ?? [] {
-        // A null has one line.
+        // Skip a null reply, which consists of a single line.
         guard let lineEnd = reply.firstIndex(of: 10), lineEnd + 2 < reply.count else { continue }
         let key = Array(reply[(lineEnd + 1)...].dropLast(2))
         let keyspace = key.withView { node.cluster.keyspaces.map.keyspace(of: $0, database: database) }
@@ -219,7 +219,8 @@ private final class RandomKeyWalk: Walk {
                 total += 1
                 if visit.randomNumber(below: total) == 0 { key = candidate.name.array }
             }
-            // A user limited to a few keys always reaches this phase, and would get the same key every time.
+            // For a restricted user, keep sampling: one with few keys always reaches this phase, and would get the same
+            // key each time.
             if key != nil, listable == nil {
                 partition = nil
                 return

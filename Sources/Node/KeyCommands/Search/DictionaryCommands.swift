@@ -33,7 +33,7 @@ let dictionaryCommands: [Command] = [
 ]
 
 private let dictionaryCost: StaticString = "O(N) for N words in all dictionaries."
-/// Every node reads all words again after each change.
+/// The limit for all dictionaries together, because every node reads all words again after each change.
 private let wordCountMax = 10_000
 private let wordBytesMax = 256
 

@@ -59,7 +59,8 @@ let indexCommands: [Command] = [
         group: "search", conflict: "a concurrent write of the alias survives", handler: deleteAlias),
 ]
 
-/// Every index costs a little in each partition, and in each write of a key that begins like one of its own.
+/// Bounded because every index costs a little in each partition, and in each write of a key that may match its
+/// prefixes.
 private let indexCountMax = 1024
 private let aliasCountMax = 4096
 
@@ -75,7 +76,7 @@ extension Invocation {
         reply.ok()
     }
 
-    /// Nil removes the alias of the first argument.
+    /// Points the alias that the first argument names at `index`; nil removes the alias.
     fileprivate func storeAlias(for index: StoredIndex?) throws(CommandError) {
         let alias = arguments[1].array
         try requireAccess(to: index)

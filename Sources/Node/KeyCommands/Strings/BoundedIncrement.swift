@@ -74,7 +74,7 @@ private struct IncrementRequest {
         return (step, low...high)
     }
 
-    /// The increment and the TTL change the same cell.
+    /// Whether the command writes the same cell twice: once for the increment and once for the TTL.
     var writesTwice: Bool { expiry.kind != .none }
 
     func changeDeadline(of key: KeyHandle) {

@@ -34,7 +34,7 @@ public struct AuditEntry: Sendable {
         return [user] + (words + ["", ""]).prefix(2)
     }
 
-    /// Any client can cause these at will.
+    /// A rejected command or a failed login. Any client can cause these at will.
     fileprivate var isRefusal: Bool { outcome == .rejected || outcome == .loginFailed }
 
     public func line(node: String) -> String {
@@ -80,7 +80,7 @@ private struct KeptEntries {
         var candidates = Array(entries.indices)
         for level in source.indices {
             let groups = Dictionary(grouping: candidates) { sources[$0][level] }.values
-            // Of equal groups, that with the oldest entry counts as larger.
+            // Between groups of equal size, choose the one with the oldest entry.
             candidates = groups.max { ($0.count, $1[0]) < ($1.count, $0[0]) } ?? candidates
         }
         entries.remove(at: candidates[0])
@@ -183,7 +183,7 @@ public final class AuditLog: Sendable {
                 command: "A2.REDEEM (node \(name), invited by \(inviter))", outcome: .accepted))
     }
 
-    /// An option with which the node was started, and which gives up data.
+    /// Records a start-up option that makes the node give up data.
     public func addOption(_ text: String, nowMilliseconds: Int64) {
         add(
             AuditEntry(
@@ -217,7 +217,7 @@ public final class AuditLog: Sendable {
 }
 
 extension CommandSpec {
-    /// Unlike a monitor, the audit log has to show which user got which rights.
+    /// Whether an argument is redacted. Unlike MONITOR, the audit log has to show which user got which rights.
     fileprivate func hidesInAudit(_ index: Int, of arguments: Arguments) -> Bool {
         switch fullName {
         case "acl|deluser": return false

@@ -34,7 +34,8 @@ public struct UserFact: Hashable, Sendable {
     fileprivate static let allKeys = UserFact(.key, "~*".utf8)
     fileprivate static let allChannels = UserFact(.channel, "&*".utf8)
 
-    /// Stored whenever ~* or &* is absent, and win over those. The default user's first edit stores its ~*.
+    /// These facts are stored whenever ~* or &* is absent, and win over a concurrent ~* or &*. The default user's first
+    /// edit stores its ~*.
     fileprivate static let someKeys = UserFact(.key, "resetkeys".utf8)
     fileprivate static let someChannels = UserFact(.channel, "resetchannels".utf8)
 

@@ -25,7 +25,8 @@ public final class UserRegistry: Sendable {
     public let audit = AuditLog()
     /// The user of HTTP requests that need no password. It cannot be looked up or edited.
     public let observer: User
-    /// The same for the connection on which this node reads strong keys for a Redis replica.
+    /// The internal user of the connection on which this node reads strong keys for a Redis replica. It cannot be
+    /// looked up or edited either.
     public let replicaReader: User
 
     public init(_ table: CommandTable) {
@@ -223,9 +224,9 @@ public final class UserRegistry: Sendable {
 }
 
 extension Node {
-    /// Why the default user must keep needing no password; nil if it may get one. A password protects nothing if peers
-    /// can connect without a secret, so the node would close its peer port. The settings are an argument, because CONFIG SET
-    /// holds their lock.
+    /// The reason why the default user must not be given a password; nil if it may. A password protects nothing if
+    /// peers can connect without a secret, so the node would close its peer port. The settings are an argument, because
+    /// CONFIG SET holds their lock.
     public func objectionToPassword(_ settings: Settings) -> String? {
         guard settings.text(.peerSecretFile).isEmpty,
             !settings.list(.peer).isEmpty || cluster.withLock({ $0.peers.contains(where: \.isPresent) })

@@ -33,7 +33,8 @@ public struct UserRules: Equatable, Sendable {
         (flags.map { Array($0.utf8) } + passwords.map { "#".utf8 + $0 } + [root.text] + selectorRules).spaced
     }
 
-    /// A selector may come as one word or as several.
+    /// Joins the words of each parenthesized selector into one rule. A client may send a selector as one word or as
+    /// several.
     public static func joiningSelectors(_ words: [[UInt8]]) throws(CommandError) -> [[UInt8]] {
         var rules = [[UInt8]]()
         var rest = words[...]

@@ -20,17 +20,17 @@ public enum WaitCause: String, Sendable {
     case otherNode = "other-node"
     /// The target of MIGRATE.
     case otherServer = "other-server"
-    /// The commands of one turn have run for long.
+    /// The event loop has spent a long time on the commands of one turn.
     case execution
 
-    /// From this length on, a wait is counted by its cause.
+    /// A wait of at least this duration is long, and is counted by its cause.
     public static let longMilliseconds = 500
 }
 
 public struct OldestWait: Sendable {
     public private(set) var milliseconds: Int64
     public private(set) var cause: WaitCause
-    /// All clients that wait.
+    /// The number of all waiting clients.
     public private(set) var clientCount = 1
 
     public init(milliseconds: Int64, cause: WaitCause) {

@@ -78,14 +78,15 @@ public final class ConflictLog: Sendable {
         }
         let own = key(WorkloadSummary.family(of: conflict.key))
         table.withLock { table in
-            // Overwrites are common, and must leave room for the kinds that need a cure.
+            // Overwrites are common, so they get only half of the rows. The rest is for the kinds of conflict that need
+            // action.
             let hasRoom = table.count < (conflict.kind == .overwritten ? Self.rowsMax / 2 : Self.rowsMax)
             let key = hasRoom || table[own] != nil ? own : key([UInt8(ascii: "*")])
             table[key, default: Row(prefix: key.prefix, kind: key.kind)].add(conflict, now: now)
         }
     }
 
-    /// Takes back a conflict that has been counted a moment ago, because the key has turned out to be a counter.
+    /// Removes the key's latest conflict of the kind `granted`, because the key has turned out to be a counter.
     public func withdrawGrant(of key: ByteView, database: Int) {
         let name = key.array
         let place = RowKey(
@@ -99,7 +100,7 @@ public final class ConflictLog: Sendable {
         }
     }
 
-    /// The narrowest prefix that has the row's keys, and all that this node's clients use together with them.
+    /// The narrowest prefix that covers the row's keys, and all keys that this node's clients use together with them.
     public func protectingPrefix(for row: Row) -> [UInt8] {
         let uses = groups.withLock { $0.uses }.filter { $0.database == row.prefix.database }
         var prefix = WorkloadSummary.stem(of: row.commonPrefix)

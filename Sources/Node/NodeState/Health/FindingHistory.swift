@@ -3,11 +3,11 @@ import A2Health
 
 public struct FindingHistory: Sendable {
     public enum Timing: Sendable {
-        /// A finding for as long as the condition holds.
+        /// The finding is reported for exactly as long as the condition holds.
         case immediate
-        /// The condition is normal for a moment.
+        /// The finding is reported only once the condition has held for this long, because it is normal for a moment.
         case after(seconds: Int64)
-        /// The condition is an event, which somebody has to get the chance to see.
+        /// The condition is a brief event, so the finding stays for this long to let an operator see it.
         case lingering(seconds: Int64)
     }
 

@@ -15,7 +15,8 @@ public struct Forecast: Sendable {
 
     private struct Series {
         let periodMilliseconds: Int64
-        /// A trend of these periods says nothing about a later time.
+        /// A shortage that is further away than this is not reported, because these periods are too short to predict
+        /// it.
         let horizonMilliseconds: Int64
         /// The most that was free in each period, oldest first. The last one is unfinished.
         var periods: [(startMilliseconds: Int64, peak: Int)] = []
@@ -58,7 +59,7 @@ public struct Forecast: Sendable {
         ]
     }
 
-    /// Nil: the resource cannot run out, or its use says nothing at the moment.
+    /// Records the free amount. Nil clears the history: the resource cannot run out, or its present use shows no trend.
     public mutating func note(free: Int?, nowMilliseconds now: Int64) {
         self.free = max(free ?? 0, 0)
         for index in series.indices {

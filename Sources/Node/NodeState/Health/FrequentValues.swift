@@ -8,7 +8,8 @@ public struct FrequentValues<Value: Equatable & Sendable>: Sendable {
 
     public init() {}
 
-    /// The count is a lower bound, because a value may have lost its place to another for a while.
+    /// The most frequent value. Its count is a lower bound, because the value may have been dropped from the table for
+    /// a while.
     public var first: (value: Value, count: Int)? { counts.max { $0.count < $1.count } }
 
     public mutating func add(_ value: Value, count: Int = 1) {

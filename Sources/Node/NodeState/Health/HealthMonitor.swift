@@ -5,7 +5,7 @@ import A2Health
 public final class HealthMonitor: Sendable {
     public struct PeerReport: Sendable {
         public let health: NodeHealth
-        /// The monotonic time until which it counts as current.
+        /// The monotonic time until which the report counts as current.
         fileprivate var expiryMilliseconds: Int64
         /// The peer's clock leads by at least this much: the report's delay can only hide a lead.
         public let clockLeadMilliseconds: Int64
@@ -21,13 +21,14 @@ public final class HealthMonitor: Sendable {
     public let conflicts = ConflictLog()
     /// When a client's FLUSHALL or FLUSHDB last removed keys here, on the monotonic clock.
     public let flushMilliseconds = Guarded<Int64?>(nil)
-    /// The note of the node's latest crash. It has a summary during the first minutes of the run that has followed it.
+    /// The note of the node's latest crash. `summary` is set only during the first minutes of the run after that crash.
     public let crash = Guarded<(note: String, summary: String?)>(("", nil))
-    /// The latest frame of a peer that could not be decoded, on the monotonic clock. Nil stands for a frame whose header is bad.
+    /// The latest frame from a peer that could not be decoded, with its monotonic time. `write` is nil if the header is
+    /// bad.
     public let undecodableFrame = Guarded<(write: Culprit?, author: Replica, milliseconds: Int64)?>(nil)
-    /// By peer, when its link has closed during its present run, on the monotonic clock.
+    /// For each peer, the monotonic times at which its link has closed during the peer's present run.
     private let losses = Guarded<[Replica: [Int64]]>([:])
-    /// The report for the peers, and how many there have been.
+    /// This node's latest health report for its peers, and the sequence number of that report.
     private let own = Guarded<(health: NodeHealth, number: Int)?>(nil)
     private let peers = Guarded<[Replica: PeerReport]>([:])
 
@@ -46,7 +47,7 @@ public final class HealthMonitor: Sendable {
             health: health, expiryMilliseconds: nowMilliseconds + Self.reportAgeMillisecondsMax,
             clockLeadMilliseconds: health.unixMilliseconds - unixMilliseconds)
         let former = peers.withLock { $0.updateValue(report, forKey: peer) }
-        // A restart closes the link too.
+        // A restart closes the link too, so the link losses of the peer's former run are forgotten.
         let start = health.figures[Self.startFigure]
         if start != former?.health.figures[Self.startFigure] { losses.withLock { $0[peer] = nil } }
     }
@@ -61,7 +62,7 @@ public final class HealthMonitor: Sendable {
 
     public func linkLosses(with peer: Replica) -> [Int64] { losses.withLock { $0[peer] ?? [] } }
 
-    /// However old it is, because it may explain why the peer has fallen silent.
+    /// The peer's latest report, even if it has expired, because it may explain why the peer has fallen silent.
     public func lastReport(of peer: Replica) -> NodeHealth? { peers.withLock { $0[peer]?.health } }
 
     public func peerReports(nowMilliseconds now: Int64) -> [Replica: PeerReport] {

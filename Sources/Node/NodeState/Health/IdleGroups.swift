@@ -8,13 +8,14 @@ public final class IdleGroups: Sendable {
         public let database: Int
         public let key: [UInt8]
         public let name: [UInt8]
-        /// Monotonic. Since then the group has delivered nothing.
+        /// The monotonic time since which the group has delivered nothing.
         public let sinceMilliseconds: Int64
         public fileprivate(set) var unreadCount: Int
         fileprivate let firstUnreadCount: Int
         fileprivate let lastDelivered: StreamID
         fileprivate var seenMilliseconds: Int64
-        /// Without a further entry by then, the consumers may have returned unnoticed.
+        /// The group is forgotten unless its stream grows again by this time, since its consumers may have resumed
+        /// unnoticed.
         fileprivate var expiryMilliseconds: Int64
     }
 

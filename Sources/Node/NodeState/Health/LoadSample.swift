@@ -22,7 +22,7 @@ public struct LoadSample: Sendable {
     /// The first key.
     public private(set) var key: [UInt8]?
     public let client: ClientOrigin
-    /// The number of commands that it stands for.
+    /// The number of commands that this sample represents.
     private let weight: Int
     private let ticks: Int
     private let requestBytes: Int
@@ -67,7 +67,8 @@ public struct LoadSample: Sendable {
 }
 
 extension [LoadSample] {
-    /// The group that has most of a measure, if that is at least a third. The earliest sample decides a tie.
+    /// The group with the largest share of a measure; nil if that share is below a third. The earliest sample decides a
+    /// tie.
     public func largest<Group: Hashable>(_ measure: LoadSample.Measure, by group: (LoadSample) -> Group?) -> Group? {
         var sums: [Group: Double] = [:]
         var total = 0.0
@@ -85,7 +86,8 @@ extension [LoadSample] {
 
 /// Chooses one in eight of the commands that `SamplePace` selects, and the command after it.
 ///
-/// The fast path measures neither replies nor misses. Their counters at the end of the first command show what the second adds.
+/// The fast path measures neither replies nor misses. So the counters are read after both commands, and their
+/// difference is attributed to the second.
 public struct LoadSampler {
     public struct Counters {
         let outputBytes: Int

@@ -1,4 +1,4 @@
-/// What the clients and peers of a node have met in the last ten seconds.
+/// The errors, delays and load that the clients and peers of a node have seen in the last ten seconds.
 import A2Base
 
 /// An error reply to an application.
@@ -32,7 +32,7 @@ public struct RecentActivity: Sendable {
         public var counts: [Counter: UInt64] = [:]
         /// The execution times of the commands of applications.
         public var latency = LoopStatistics.Row()
-        /// The waits of their clients, and the long ones by cause.
+        /// How long the clients of applications have waited for replies. `longWaits` has the long waits by cause.
         public var waits = LoopStatistics.Row()
         public var longWaits = FrequentValues<WaitCause>()
         /// The periods in which at least one wait in a hundred was long.
@@ -40,11 +40,11 @@ public struct RecentActivity: Sendable {
         public var failures = FrequentValues<CommandFailure>()
         public var refusals = FrequentValues<ConnectionFailure>()
         public var failedHandshakes = FrequentValues<ConnectionFailure>()
-        /// The reason is the user.
+        /// The `reason` of each failure holds the user's name.
         public var failedLogins = FrequentValues<ConnectionFailure>()
         public var droppedClients = FrequentValues<ConnectionFailure>()
         public fileprivate(set) var samples: [LoadSample] = []
-        /// The periods that lasted much longer than their second, and by how much.
+        /// The number of one-second periods that ended much too late. `lateMilliseconds` is the sum of their delays.
         public fileprivate(set) var lateCount = 0
         public fileprivate(set) var lateMilliseconds: Int64 = 0
 
@@ -110,7 +110,8 @@ public struct RecentActivity: Sendable {
         if open.samples.count < Self.samplesPerPeriodMax { open.samples.append(sample) }
     }
 
-    /// The present load, and the usual one before the last minute. A younger node compares with its first seconds.
+    /// The present load, and the usual load before the last minute. A node that has just started uses its first seconds
+    /// as the usual load. Nil until there are two levels.
     public var change: (usual: Level, present: Level)? {
         guard levels.count >= 2 else { return nil }
         let earlier = Array(levels.prefix(max(levels.count - 6, min(levels.count - 1, 3))))

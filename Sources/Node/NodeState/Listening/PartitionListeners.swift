@@ -25,7 +25,7 @@ public final class PartitionListeners: @unchecked Sendable {
     public private(set) var queues: [WaitedKey: WaitQueue] = [:]
     /// Keys that may become ready for their waiters without another write. The tick rechecks them.
     public var stalled: Set<WaitedKey> = []
-    /// The queues that this node has announced to its peers as consuming.
+    /// The queues that this node has told its peers it consumes, each with its key and the time of its last use.
     private var handedOut: [Topic: (key: WaitedKey, usedMilliseconds: Int64)] = [:]
     private var reviewedMilliseconds: Int64 = 0
     var trackers = KeyReaders()
@@ -58,6 +58,7 @@ public final class PartitionListeners: @unchecked Sendable {
     }
 
     /// Asks the first waiter's event loop to serve the key. Only a loop knows whether client writes are allowed now.
+    /// Also adds the key to `stalled`. `again` repeats a request that is still pending.
     public func askToLook(at key: WaitedKey, again: Bool = false, _ clientEvents: ClientEvents) {
         guard let queue = queues[key], again || !queue.isLookPending, let first = queue.first else { return }
         queue.isLookPending = true

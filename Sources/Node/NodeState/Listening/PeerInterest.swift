@@ -71,7 +71,8 @@ public final class PeerInterest: Sendable {
 
     public func peerCount(listeningTo channel: Topic) -> Int { state.withLock { $0.nodes(listeningTo: channel).count } }
 
-    /// With `candidates`, to no other nodes.
+    /// Queues a message for the peers that subscribe to its channel. `candidates` restricts these peers; nil allows
+    /// all.
     public func send(_ publication: Publication, among candidates: [UInt8]? = nil) {
         state.withLock { state in
             let nodes = state.nodes(listeningTo: publication.channel).filter { candidates?.contains($0) ?? true }
@@ -92,8 +93,8 @@ public final class PeerInterest: Sendable {
 
         public init(rawValue: UInt8) { self.rawValue = rawValue }
 
-        /// One node's turn begins as soon as that of another has ended. The other's last pops may then still be on their
-        /// way, and the same jobs are taken again.
+        /// Omits the pause between the turns of two nodes. The last pops of the former node may then still be in
+        /// transit, and the same jobs are delivered again.
         public static let omitsPause = Faults(rawValue: 1)
     }
 

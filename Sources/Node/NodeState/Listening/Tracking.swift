@@ -75,7 +75,8 @@ public final class TrackingTable: Sendable {
             || node.memory.trackedBytes.load(ordering: .relaxed) > node.memory.trackedBytesMax
     }
 
-    /// A key has its name, a set, and its places in a list and a dictionary.
+    /// Adjusts the counters and the estimated memory. A key costs its name, a set, and entries in a list and a
+    /// dictionary.
     fileprivate func count(keys: Int = 0, nameBytes: Int = 0, items: Int = 0, _ node: Node) {
         if keys != 0 { keyCount.add(keys, ordering: .relaxed) }
         if items != 0 { itemCount.add(items, ordering: .relaxed) }
@@ -160,7 +161,8 @@ extension PartitionListeners {
         partition.pointee.hasTrackers = !trackers.isEmpty
     }
 
-    /// The caller notifies all tracking clients.
+    /// Forgets which clients track this partition's keys, without notifying them. The caller notifies all tracking
+    /// clients.
     public func forgetTrackers(_ node: Node) {
         trackers.removeAll(node)
         partition.pointee.hasTrackers = false

@@ -4,7 +4,7 @@ import A2Consensus
 import A2Options
 
 public struct ClusterRecordOutcome: Equatable, Sendable {
-    /// Of the value that the node has acted on.
+    /// The digest of the field's value that the node has acted on.
     public let digest: String
     public let failure: String?
 }
@@ -20,7 +20,7 @@ public struct BackupReport: Sendable {
     /// The removed keyspaces whose folders the backup no longer needs.
     public var shippedKeyspaces: [KeyspaceID] = []
     public var fullMilliseconds: Int64?
-    /// Of the full backup that is being sent.
+    /// The progress of the full backup that is being sent.
     public var sentBytes = 0
     public var failure: String?
     /// The latest period whose log was dropped before it was sent, in Unix milliseconds.
@@ -33,7 +33,7 @@ public struct BackupReport: Sendable {
     public var damage: String?
 
     public static let checkMilliseconds: Int64 = 86_400_000
-    /// Among the figures of its health, a node that sends backups has this one.
+    /// The name of a figure in the health report. Only a node that sends backups reports it.
     public static let ageFigure = "backup-age-s"
 
     public init() {}

@@ -43,7 +43,8 @@ public struct ClusterRecords: Equatable, Sendable {
         "\(secret.rawValue)=\(digest.prefix(16))"
     }
 
-    /// The record that the machine of a removed node has the present values of these secrets. None deletes it.
+    /// The record that the machine of a removed node knows the present values of these secrets. An empty list deletes
+    /// the record.
     public func removal(of name: String, knowing secrets: [Rotation.Secret]) -> ClusterRecords {
         ClusterRecords(fields: [Self.removalPrefix + name: secrets.map(mark(of:)).joined(separator: " ")])
     }
@@ -121,7 +122,7 @@ public struct Rotation: Sendable {
     /// The digest and the envelopes of the record that this one replaces, for a node that has missed it.
     private var predecessor = JSONValue.null
 
-    /// The one obstacle that the operator may overrule.
+    /// The only obstacle to a rotation that the operator may override, with --force.
     public static let foreignCertificate = "a2 cluster has not issued its certificate; --force replaces it"
     private static let context = "a2 rotation"
 

@@ -33,7 +33,7 @@ public struct DatabaseMap: Equatable, Sendable {
 
     public func targets(below count: Int) -> [Int] { (0..<count).filter { source(of: $0) != nil } }
 
-    /// The same databases of this cluster, each with its own number.
+    /// A map of only the target databases, in which each keeps its number.
     public var ofTargets: DatabaseMap {
         var map = DatabaseMap()
         for target in targetsBySource.values { map.targetsBySource[target] = target }

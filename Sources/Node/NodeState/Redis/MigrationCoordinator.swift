@@ -11,7 +11,7 @@ import A2Base
 
 public struct MigrationCoordinator {
     public enum Action: Equatable {
-        /// Done once the phase would survive a crash.
+        /// Stores the phase. The action is done once the phase would survive a crash.
         case enter(MigrationState.Phase)
         /// Each of these waits for the votes of all members for the phase.
         case awaitVotes, awaitCopiedKeyspaces, awaitAdoptions, awaitLastWrites
@@ -34,7 +34,8 @@ public struct MigrationCoordinator {
 
     private enum Attempt {
         case none
-        /// A failure ends it. Outside an attempt, whatever fails is tried again.
+        /// A switch or a return is being attempted, and a failed action ends that attempt. At other times it is
+        /// retried.
         case running
         case failed
     }
@@ -58,7 +59,7 @@ public struct MigrationCoordinator {
 
     public init(faults: MigrationFaults) { self.faults = faults }
 
-    /// No later action needs the connections of the earlier ones.
+    /// True while no actions are pending, so that the connections of the earlier actions are no longer needed.
     public var isBetweenPlans: Bool { actions.isEmpty }
 
     /// `returnPauseMilliseconds` limits the pause of the way back. A request for the switch has its own limit.
@@ -114,7 +115,8 @@ public struct MigrationCoordinator {
 
     private var returnActions: [Action] {
         let preparation: [Action] = [.checkMembers, .awaitVotes, .awaitPartitions, .connect, .copyBack, .copyChanges]
-        // One member may run another's command, so none knows its last write before all have finished.
+        // A member may run a command forwarded by another, so no member knows its last write until all have finished
+        // their commands.
         let draining: [Action] = [.enter(.draining), .awaitVotes, .enter(.drained), .awaitLastWrites]
         let decision: [Action] = [.finishCopy, .openSource, .enter(.returned)]
         return preparation + (faults.contains(.skipsLastWrites) ? [] : draining) + decision
@@ -133,7 +135,8 @@ public struct MigrationCoordinator {
         return switch actions.first {
         case .awaitVotes: actionStartMilliseconds + 15_000
         case .closeSourceAgain: actionStartMilliseconds + 10_000
-        // Their time depends on the data. An adoption fails by itself if a member is silent.
+        // These actions have no deadline, since their duration depends on the data. An adoption fails by itself if a
+        // member is silent.
         case .awaitCopiedKeyspaces where hasKeyspaces, .awaitPartitions, .copyChanges: .max
         default: actionStartMilliseconds + Self.preparationMillisecondsMax
         }
@@ -158,7 +161,7 @@ public struct MigrationCoordinator {
 
     private mutating func advance(now: Int64) {
         let elapsedMilliseconds = now - exchange(&actionStartMilliseconds, with: now)
-        // Each round leaves only the writes that were made during it.
+        // Repeat until a round is short: after each round, only the writes made during that round remain to be copied.
         if [.catchUp, .copyChanges].contains(actions[0]), pauseStartMilliseconds == nil {
             roundCount += 1
             if elapsedMilliseconds >= Self.lagMillisecondsMax, roundCount < Self.roundsMax { return }
@@ -178,7 +181,8 @@ public struct MigrationCoordinator {
 }
 
 extension MigrationState.Phase {
-    /// A decision follows the last vote of its direction, and is never undone.
+    /// Whether `next` may follow this phase. The final phases `switched` and `returned` come only after the last vote
+    /// of their direction, and are never left.
     fileprivate func mayPrecede(_ next: Self) -> Bool {
         switch (self, next) {
         case (.forwarding, .preparing), (.preparing, .freezing), (.freezing, .closed), (.closed, .switched): true

@@ -17,7 +17,7 @@ public struct MigrationState: Equatable, Sendable {
         case freezing
         /// The source is closed, and members put its last writes on their disks.
         case closed
-        /// The decision for the cluster.
+        /// The final decision that the cluster has the data.
         case switched
         /// The cluster has the data, and copies it to the source.
         case returning
@@ -25,7 +25,7 @@ public struct MigrationState: Equatable, Sendable {
         case draining
         /// Members report their last writes.
         case drained
-        /// The decision for the source.
+        /// The final decision that the source has the data again.
         case returned
 
         public var stance: MigrationStance {
@@ -84,7 +84,7 @@ public struct MigrationState: Equatable, Sendable {
 }
 
 extension [KeyspaceDefinition] {
-    /// Without those that another one covers. Of two for the same keys, the first stays.
+    /// These keyspaces without those that another one covers. Of two for the same keys, the first is kept.
     public var outermost: [KeyspaceDefinition] {
         reduce([]) { kept, next in kept.contains { $0.covers(next) } ? kept : kept.filter { !next.covers($0) } + [next]
         }
@@ -150,8 +150,8 @@ public struct SourcePrimary: Equatable, Sendable {
 /// The state that the threads of one node share about a move.
 public struct MigrationProgress: Sendable {
     public enum Request: Sendable {
-        /// `isForced`: the operator has stopped the source's writers, so it need not be closed. The keys have to equal
-        /// their copies once it is.
+        /// `isForced`: the operator has stopped the source's writers, so the source need not be closed. `comparedKeys`
+        /// must be equal on both sides once the source is closed.
         case switchOver(isForced: Bool, pauseMilliseconds: Int64, comparedKeys: [WaitedKey])
         case cancel
     }
@@ -162,7 +162,7 @@ public struct MigrationProgress: Sendable {
     public var linkError = ""
     /// The adoptions for which this node has copied its part.
     public var copiedKeyspaces: Set<KeyspaceID> = []
-    /// The coordinator clears it when it is done.
+    /// The operator's pending request. The coordinator clears it when it has finished the request.
     public var request: Request?
     /// The reason why the coordinator is waiting; otherwise empty.
     public var obstacle = "the move is starting"
@@ -179,7 +179,8 @@ public struct MigrationOutcome: Sendable {
 }
 
 extension Node {
-    /// Held commands fail after strong-timeout, and the rest of that time is for undoing the switch.
+    /// The longest pause of a switch. Held commands fail after strong-timeout, whose last quarter is kept for undoing
+    /// the switch.
     public var switchPauseMillisecondsMax: Int64 { cluster.keyspaces.timeoutMilliseconds * 3 / 4 }
 }
 
@@ -208,8 +209,8 @@ extension CommandError {
         "TRYAGAIN The switch between Redis and this cluster has not finished; see a2 cluster status")
 }
 
-/// A cursor of the source in the form that clients get. a2's own cursors are lower, so a scan that continues on the
-/// other side after a switch starts again instead of skipping keys. It fits into a double.
+/// A SCAN cursor of the source in the form that clients get. a2's own cursors are lower numbers, so a scan that
+/// continues on the other side after a switch starts again instead of skipping keys. The number fits into a double.
 public struct SourceCursor {
     public var shard = 0
     public var inner: UInt64 = 0

@@ -121,7 +121,7 @@ public final class RedisReplicas: Sendable {
     private let audience: Audience
     private let feeds = Guarded<[(feed: ChangeFeed, isOfReplica: Bool)]>([])
 
-    /// Each has a thread, a temporary file and its own notes.
+    /// The most Redis replicas at a time. Each needs a thread, a temporary file and its own list of changed keys.
     public static let countMax = 8
 
     init(_ audience: Audience) { self.audience = audience }
@@ -159,6 +159,6 @@ public final class RedisReplicas: Sendable {
         for (feed, _) in feeds.withLock({ $0 }) { feed.note(key, type: type, element: element) }
     }
 
-    /// A local flush does not name its keys.
+    /// Reports a local flush to all feeds. It needs its own call, because it does not name the keys that it removes.
     public func noteFlush() { for (feed, _) in feeds.withLock({ $0 }) { feed.noteFlush() } }
 }

@@ -11,7 +11,7 @@ public struct SourceOrder: Equatable, Sendable {
     public let id: UInt64
     /// The node that connects to the source.
     public let node: UInt8
-    /// The operator has allowed a full transfer to replace the cluster's keys, even by none.
+    /// The operator has allowed a full transfer to replace the cluster's keys, even if the source is empty.
     public let isForced: Bool
     public let host: String
     public let port: UInt16
@@ -101,7 +101,7 @@ public struct StoredSource {
         return MigrationState(decoding: bytes.dropFirst(end + 1))
     }
 
-    /// The subjects of the orders whose data lives in this cluster now.
+    /// The `SourceOrder.subject` of each migration whose data lives in this cluster now.
     public var switched: [String] { (value(of: switchedKey)?.string ?? "").split(separator: "\n").map(String.init) }
 
     public func note(_ order: SourceOrder, isSwitched: Bool) {
@@ -149,7 +149,8 @@ public struct StoredSource {
 public struct ShardProgress: Sendable {
     public enum Phase: String, Sendable {
         case connecting
-        /// For the other members to reject their clients' writes, and on spread data for this node to hold all partitions.
+        /// Waiting for the other members to reject their clients' writes, and on spread data for this node to hold all
+        /// partitions.
         case waiting
         case receiving, loading, following
     }
@@ -174,7 +175,7 @@ public struct ShardProgress: Sendable {
 
 public struct SourceReport: Sendable {
     public fileprivate(set) var order: SourceOrder?
-    /// Nil under REPLICAOF.
+    /// The state of the migration; nil under a plain REPLICAOF.
     public fileprivate(set) var migration: MigrationState?
     public var progress = MigrationProgress()
     /// Empty except on the node that follows.
@@ -197,7 +198,8 @@ public final class SourceStatus: Sendable {
     public let forwardingClients = Atomic<Int>(0)
     /// The outcome outlives the order, which a switch removes.
     public let outcome = Guarded(MigrationOutcome())
-    /// Of the latest A2.MIGRATION BACK on this node. A restart ends that attempt.
+    /// Whether the latest A2.MIGRATION BACK on this node allows the loss of features that Redis lacks. It is not
+    /// stored, because a restart ends that attempt.
     public let acceptsLosses = Guarded(false)
 
     public var report: SourceReport { current.withLock { $0 } }

@@ -26,7 +26,7 @@ public struct WorkloadSummary: Sendable {
             }
         }
 
-        /// No keyspace helps with the others, which cannot be forwarded.
+        /// Whether a strong keyspace can help. It cannot with the two other kinds, whose commands cannot be forwarded.
         public var isAboutKeys: Bool { self != .acrossDatabases && self != .mixedTransaction }
     }
 
@@ -108,7 +108,7 @@ public struct WorkloadSummary: Sendable {
 
     public var encoded: [UInt8] {
         var bytes = ByteBuffer()
-        // A node of 0.11 stops reading at a kind that it does not know.
+        // `dependentWrite` goes last, because a node of release 0.11 stops reading at a kind that it does not know.
         for use in uses.filter({ $0.kind != .dependentWrite }) + uses.filter({ $0.kind == .dependentWrite }) {
             bytes.append([use.kind.rawValue, UInt8(clamping: use.database)])
             bytes.appendCounted(Array(use.example.utf8))

@@ -33,7 +33,7 @@ public struct ClusterReport: Sendable {
         /// Gives the peer's lag at any time, also while it has no link.
         public var lag: StreamLag?
         public var fitness: FitnessReport?
-        /// It is heard again after a silence, and its writes have not had the time to arrive.
+        /// The peer is heard again after a silence, and its writes have not had time to arrive.
         public var hasJustReturned = false
         /// The lead of its wall clock over this node's monotonic clock, less the delay of its last heartbeat.
         public var clockLeadMilliseconds: Int64?
@@ -61,7 +61,7 @@ public struct ClusterReport: Sendable {
         /// Neither departed nor superseded: a replica that may still write.
         public var isPresent: Bool { membership == "member" || membership == "joining" }
 
-        /// The bytes after an acknowledged position. Without one, all of this run's.
+        /// The backlog bytes after the acknowledged position. If that is 0, all bytes that this run has written.
         public func bytes(after acknowledged: UInt64, backlogEnd end: UInt64) -> UInt64 {
             end - min(acknowledged == 0 ? backlogStart : acknowledged, end)
         }
@@ -115,7 +115,7 @@ public struct ClusterReport: Sendable {
     public var clusterConflicts: UInt64 = 0
     /// The highest format level that this process reads.
     public var readableLevel = FormatLevel.released
-    /// As this node's row states them.
+    /// The placement options in this node's row of the member table.
     public var placement = PlacementOptions()
     /// The node has served all its planned partitions at some time since it started. A later plan does not undo that,
     /// or the removal of one node would fail the readiness probes of all others at once.
@@ -144,7 +144,7 @@ public struct ClusterReport: Sendable {
     public var forks: UInt64 = 0
     /// Handshakes of a process that is a clone of a member, or runs on an outdated directory, and has not written.
     public var supersededContacts: UInt64 = 0
-    /// Describes the last process that was counted there or in `forks`; empty for none.
+    /// Describes the last process that was counted in `supersededContacts` or `forks`; empty for none.
     public var excludedProcess = ""
     public var framesHeldBytes = 0
     public var framesAhead: UInt64 = 0
@@ -160,7 +160,7 @@ public struct ClusterReport: Sendable {
     public var digestRounds: UInt64 = 0
     /// The longest time for which a partition has not been compared with a peer; nil until each has been.
     public var oldestComparisonMilliseconds: Int64?
-    /// The same, where a partition that was never compared counts from its first round.
+    /// Like `oldestComparisonMilliseconds`, but a partition that was never compared counts from its first round.
     public var uncomparedMilliseconds: Int64 = 0
     public var framesMergedInParallel: UInt64 = 0
     /// Bytes of frames that a relay has spared this node from sending, and those that it had to send after all.
@@ -173,10 +173,11 @@ public struct ClusterReport: Sendable {
     /// The partitions in which this node is earning its vote, or releasing the claim of a lost copy.
     public var claimsPending = 0
     public var refusals: UInt64 = 0
-    /// Questions that preceded commands with the consistency `quorum`, and the states that their answers led to.
+    /// The rounds in which this node asked other holders for their version vectors before commands with the consistency
+    /// `quorum`. `quorumRepairs` counts the state transfers that the answers caused.
     public var quorumRounds: UInt64 = 0
     public var quorumRepairs: UInt64 = 0
-    /// Such commands that got NOQUORUM, and UNCERTAIN.
+    /// The commands with the consistency `quorum` that got NOQUORUM. The next counter is for those that got UNCERTAIN.
     public var quorumRefusals: UInt64 = 0
     public var quorumUncertainWrites: UInt64 = 0
     /// A warning about this node's evictions; empty if there is none.

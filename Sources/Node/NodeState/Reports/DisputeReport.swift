@@ -14,7 +14,7 @@ public struct DisputeReport: Equatable, Sendable {
     }
 
     public private(set) var keyCount = 0
-    /// Those of the first `listedKeysMax` keys.
+    /// The differences of the first `listedKeysMax` keys.
     public private(set) var differences: [Difference] = []
 
     public static let listedKeysMax = 100

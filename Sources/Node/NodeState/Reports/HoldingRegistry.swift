@@ -91,7 +91,8 @@ public final class HoldingRegistry: Sendable {
     // The log before a drop does not fit a partition that a snapshot has read after it. So a snapshot records the
     // holding at its start, and no drop is logged until it ends.
 
-    /// Call before logging a holding. Returns false, and changes nothing, if it drops a partition under a snapshot.
+    /// Call before logging a holding. Returns false, and changes nothing, if the holding drops a partition while a
+    /// snapshot is running, unless `isUrgent`.
     public func prepareToLog(_ holding: Holding, isUrgent: Bool) -> Bool {
         disk.withLock { disk in
             guard isUrgent || disk.snapshotsRunning == 0 || disk.logged.held.isSubset(of: holding.held) else {

@@ -4,11 +4,11 @@ import A2Base
 import Synchronization
 
 public final class PeerAcknowledgements: Sendable {
-    /// Positions plus one; 0 means no acknowledgement yet.
+    /// One peer's acknowledged positions, each stored plus one, so that 0 means no acknowledgement yet.
     private final class Mark: Sendable {
         let applied = Atomic<UInt64>(0)
         let durable = Atomic<UInt64>(0)
-        /// The partitions that the positions speak for.
+        /// The partitions for which these positions are valid.
         let partitions = Guarded(PartitionSet.all)
     }
 
@@ -95,7 +95,8 @@ public final class PeerAcknowledgements: Sendable {
         return partitions(kind, marks[Int(node)], upTo: position).contains(partition)
     }
 
-    /// The lowest number of such peers among the partitions. Without partitions, every peer that has got so far counts.
+    /// The number of peers that have everything before `position`, in the `wanted` partition that has the fewest. If
+    /// `wanted` is empty, every peer that has reached the position counts.
     public func count(_ kind: Kind, upTo position: UInt64, in wanted: PartitionSet) -> Int {
         prepareReading(upTo: position)
         let sets = marks.map { partitions(kind, $0, upTo: position) }.filter { !$0.isEmpty }

@@ -59,7 +59,7 @@ public struct PersistenceReport: Sendable {
 
     public init() {}
 
-    /// The amount has a margin, since its text is rounded.
+    /// Tells the operator how much disk space to free. The amount includes a margin, because it is rounded for display.
     public var fullDiskAdvice: String {
         let missingBytes = max(neededDiskBytes - (diskSpace?.freeBytes ?? 0), 0) + neededDiskBytes / 8
         return

@@ -26,7 +26,7 @@ public struct SentinelView {
         let report = node.cluster.withLock { $0 }
         let region = node.settings.text(.region)
         var own = node.entrance(for: localAddress, report, hasPeers: report.peers.contains(where: \.isPresent))
-        // A node without a peer port has no seniority.
+        // A node without a peer port has no time at which it became ready, so it uses 1. Zero means not ready.
         own.readyUnixMilliseconds =
             node.serviceVerdict().takesSentinelClients ? report.entrance?.readyUnixMilliseconds ?? 1 : 0
         members =

@@ -43,7 +43,7 @@ public struct ServiceVerdict: Sendable {
     /// All nodes reject writes while the cluster follows a Redis, and their clients still read.
     public var takesSentinelClients: Bool { obstacle == nil || obstacle?.cause == .following }
 
-    /// `lagMillisecondsMax` applies in addition to ready-lag-seconds.
+    /// `lagMillisecondsMax` is a further limit of the node's lag, which applies in addition to ready-lag-seconds.
     public init(_ node: Node, _ report: ClusterReport, nowMilliseconds now: Int64, lagMillisecondsMax: Int64 = .max) {
         let sharedGate = node[gate: .clock] ?? node.diskGate
         obstacle = Self.ownObstacle(node, report, now)
@@ -95,8 +95,8 @@ public struct ServiceVerdict: Sendable {
         return report.stall == .packetLoss ? .losesPackets : .none
     }
 
-    /// The lag behind a peer counts up to its last message, so that its silence is no lag. A peer that is out of service
-    /// has no clients, and so no writes to lag behind.
+    /// The largest lag behind a peer. It counts only up to the peer's last message, so silence is not lag. A peer that
+    /// is out of service is left out: it has no clients, and so no writes.
     private static func largestLag(in report: ClusterReport) -> (milliseconds: Int64, node: UInt8) {
         let lags = report.peers.compactMap { peer -> (milliseconds: Int64, node: UInt8)? in
             guard peer.isServing, !peer.hasJustReturned, let lag = peer.lag, let silence = peer.silentMilliseconds
@@ -146,7 +146,8 @@ extension Node {
             lagMillisecondsMax: lagMillisecondsMax)
     }
 
-    /// Whether the node has not yet loaded, joined and caught up once, although it may be ready for want of a better one.
+    /// Whether the node has yet to load, join and catch up for the first time. It may be ready all the same, if no peer
+    /// is better off.
     public var isStarting: Bool {
         let report = cluster.withLock { $0 }
         return loadingObstacle(report) != nil || report.freshness == .behindSinceStart && !report.peers.isEmpty

@@ -1,5 +1,5 @@
-/// The column of a row that tells which cells a call relies on having to itself. Both the detection of conflicts and
-/// the check of a migration read it.
+/// The column of the command table that tells which cells a call *claims*: those that its client assumes no one else
+/// changes concurrently. Both conflict detection and the check before a migration read it.
 import A2Base
 
 public enum ClaimRule: Equatable, Sendable {
@@ -8,7 +8,8 @@ public enum ClaimRule: Equatable, Sendable {
 
     /// A later write of the key claims all of it in a script, and the cells that it changes in a transaction.
     case readsKey
-    /// The same for a read that returns no value, such as a count. That is weaker evidence of a conditional update.
+    /// Like `readsKey`, for a read that returns no value, such as a count. That is weaker evidence of a conditional
+    /// update.
     case readsSize
     /// A later write claims the elements that follow the key.
     case readsElements
@@ -20,9 +21,10 @@ public enum ClaimRule: Equatable, Sendable {
 
     /// Claims only the cells that its script or transaction has read.
     case writes
-    /// The same for a command by which a worker may take a job that it has listed earlier.
+    /// Like `writes`, for a command by which a worker may take a job that it has listed earlier.
     case removesElements
-    /// The same for a counter. A key that the client has just created is then no lock.
+    /// Like `writes`, for a counter. If the client has just created the key, the increment shows that the key is not a
+    /// lock.
     case increments
 
     /// Claims the cells that it removes, and the entries of a stream that it delivers.

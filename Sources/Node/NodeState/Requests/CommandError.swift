@@ -8,7 +8,8 @@ public enum CommandError: Error {
     /// Includes client input, which need not be valid UTF-8.
     case bytes([UInt8])
 
-    /// No client gets it. The handler has changed nothing, and runs again where `Invocation.mayTakeLong` holds.
+    /// An internal signal that no client sees. The handler has changed nothing, and is run again on a thread where
+    /// `Invocation.mayTakeLong` is true.
     public static let takesLong = CommandError.fixed("ERR the command takes long")
     public static let syntax = CommandError.fixed("ERR syntax error")
     public static let notInteger = CommandError.fixed("ERR value is not an integer or out of range")

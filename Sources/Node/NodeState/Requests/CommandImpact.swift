@@ -1,4 +1,5 @@
-/// The column for a command's effects. The audit log, and the console's read-only mode and confirmations, follow from it.
+/// The column of the command table for a command's effects. The audit log, and the console's read-only mode and
+/// confirmations, follow from it.
 ///
 /// A row may omit it only if its flags leave no doubt; see `CommandImpact.init(implying:)`.
 import A2Base

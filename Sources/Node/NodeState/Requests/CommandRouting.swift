@@ -102,7 +102,7 @@ extension CommandSpec.Reference {
         if ByteView(pointee.name).raw.starts(with: "A2.".utf8) || pointee.reach == .crdtKeys {
             return flags.contains(.write) ? .refused : pointee.hasKeys ? .copy : .unaffected
         }
-        // A cursor is at the source, which has run its aggregation.
+        // A cursor exists only at the source, because the source has run its aggregation.
         if pointee.spread.waitsForPeers || flags.contains(.usesCursor) { return .source }
         // No pattern matches shard channels, so `MigrationMember` could not bring their messages.
         if ByteView(pointee.name) == ByteView("SPUBLISH") || ByteView(pointee.name) == ByteView("SSUBSCRIBE") {
@@ -118,7 +118,8 @@ extension CommandSpec.Reference {
         }
     }
 
-    /// Such a command uses keys that it does not name, so the source has to check the rules of a restricted user.
+    /// Whether the command uses keys that it does not name, so that the source has to check the rules of a restricted
+    /// user.
     public var needsLoginAtSource: Bool {
         [.script, .sort, .index].contains(pointee.reach) || pointee.flags.contains(.usesCursor)
     }

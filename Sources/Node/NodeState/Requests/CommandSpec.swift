@@ -230,7 +230,7 @@ public struct CommandSpec: Sendable {
     public let hasSingleKey: Bool
     public let reach: CommandReach
     public let claims: ClaimRule
-    /// Stored for the same reason; see `ClaimRule.argumentCountMin`.
+    /// Stored, like `hasSingleKey`, because a getter would copy the whole row; see `ClaimRule.argumentCountMin`.
     public let claimingArgumentCountMin: Int
     /// The key range over all specs; 0 if it depends on the arguments.
     public let firstKey: Int

@@ -2,11 +2,11 @@
 import A2Options
 
 public enum Consistency: UInt8, Sendable, CaseIterable {
-    /// Only that of the node that runs it.
+    /// Only the copy on the node that runs the command.
     case local
-    /// A majority of those in the region; see `QuorumExchange`.
+    /// A majority of the copies in the region; see `QuorumExchange`.
     case quorum
-    /// All of those in the region whose nodes are alive, however few.
+    /// All copies in the region whose nodes are alive, however few.
     case reachable
 
     /// The level of connections that have not chosen one.

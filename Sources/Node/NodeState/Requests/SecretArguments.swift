@@ -1,5 +1,5 @@
-/// The column for the arguments that may be secrets. Monitors, the slow log and the audit log hide them, and the console
-/// keeps such a call out of its history.
+/// The column of the command table for the arguments that may be secrets. Monitors, the slow log and the audit log hide
+/// them, and the console keeps such a call out of its history.
 import A2Base
 import A2Options
 

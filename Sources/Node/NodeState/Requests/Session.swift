@@ -27,7 +27,8 @@ public struct Session: ~Copyable {
     public private(set) var access: Access?
     /// A copy of the user's `isProvisional`.
     public private(set) var isOnProbation = false
-    /// Checked again when a provisional user is replaced. A password is kept only for such a user.
+    /// The client's login, which is checked again when a provisional user is replaced. A password is kept only for such
+    /// a user.
     public var credential = Credential.none
     public var name: [UInt8] = []
     public var libraryName: [UInt8] = []
@@ -144,7 +145,8 @@ public struct Session: ~Copyable {
 }
 
 extension PartitionArray {
-    /// The partitions that hold the keys which a node keeps in `named`.
+    /// The partitions of this array that hold the keys of the partitions `named`. A strong keyspace has all keys in
+    /// partition 0.
     @inline(__always)
     public func holding(_ named: PartitionSet) -> PartitionSet { isSingle ? PartitionSet(0) : named }
 

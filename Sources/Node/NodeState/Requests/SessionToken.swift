@@ -8,7 +8,8 @@ import A2Keyspace
 public struct SessionToken: Sendable {
     /// By partition.
     private var writes: [Int: VersionVector] = [:]
-    /// Each stands for all writes of its replica up to it. Only a heartbeat confirms that, so it takes longer.
+    /// The writes that did not fit into `writes`. Each stamp stands for all earlier writes of its replica, in any
+    /// partition. Only a heartbeat can confirm that a node has them, so waiting for them takes longer.
     private var folded = VersionVector()
     /// The entries that a read of each strong keyspace has to see.
     public private(set) var indexes: [KeyspaceID: Int] = [:]
@@ -32,7 +33,7 @@ public struct SessionToken: Sendable {
         }
     }
 
-    /// Keeps the latest writes, and folds the others.
+    /// Merges another token. The latest writes are kept by partition, and the others are moved into `folded`.
     public mutating func formUnion(_ other: SessionToken) {
         for (partition, versions) in other.writes { writes[partition, default: VersionVector()].formUnion(versions) }
         folded.formUnion(other.folded)
@@ -86,7 +87,7 @@ public struct SessionToken: Sendable {
         guard origin == cluster || origin == 0 else { throw .fixed("ERR the token is from another cluster") }
     }
 
-    /// Returns the cluster.
+    /// Decodes a token into this one. Returns the id of the cluster that issued it; nil for malformed input.
     private mutating func read(_ bytes: ByteView) -> UInt64? {
         var reader = ByteReader(bytes)
         guard reader.byte() == 1 else { return nil }
@@ -112,7 +113,7 @@ public struct SessionToken: Sendable {
 public struct TokenSession: Sendable {
     /// The partitions that the client has written since its last token.
     public var written = PartitionSet()
-    /// The tokens that it has got or awaited, and its strong writes.
+    /// The union of the tokens that the client has got or awaited, and of its strong writes.
     public var known = SessionToken()
 
     public init() {}

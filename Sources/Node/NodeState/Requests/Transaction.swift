@@ -19,8 +19,8 @@ public final class Transaction {
     public private(set) var partitions = PartitionSet()
     /// Each queued command has exactly one key.
     public private(set) var hasOnlySingleKeys = true
-    /// The `KeyspaceRegistry.generation` under which each command was found to be far from all keyspaces. Otherwise 0,
-    /// as in a transaction that another node has queued.
+    /// The `KeyspaceRegistry.generation` under which every queued command was found to concern no strong keyspace.
+    /// Otherwise 0, as in a transaction that another node has queued.
     public var plainGeneration: UInt64 = 0
     private var ranges: [ArgumentRange] = []
     private var bytes = ByteBuffer(capacity: 256)

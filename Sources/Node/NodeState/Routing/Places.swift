@@ -17,7 +17,7 @@ public enum WatchPlace: Equatable, Sendable {
     case slot(Int, isShared: Bool, epoch: Int)
     case keyspace(KeyspaceID)
     case source
-    /// The keys went elsewhere between two WATCH commands, so the transaction fails wherever it runs.
+    /// Two WATCH commands ran at different places, so the transaction fails wherever it runs.
     case lost
 
     /// Whether a WATCH or EXEC that runs at `other` can rely on this watch.

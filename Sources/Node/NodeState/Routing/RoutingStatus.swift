@@ -71,8 +71,8 @@ public final class RoutingStatus: Sendable {
 }
 
 extension Node {
-    /// The loop runs no command that it admitted under an earlier `HoldingRegistry.version`, so the partitions that
-    /// stopped taking clients up to then may be dropped.
+    /// Records that the loop no longer runs commands admitted under a `HoldingRegistry.version` before this one. Once
+    /// all loops have done so, the partitions that had stopped taking clients by then may be dropped.
     public func noteRouting(by version: UInt64, onLoop loop: Int) {
         cluster.routing.noteAdopted(version, byLoop: loop) {
             cluster.holdings.adoptedVersion.store($0, ordering: .releasing)

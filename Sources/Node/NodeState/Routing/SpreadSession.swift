@@ -18,16 +18,17 @@ public struct SpreadSession: Sendable {
     public var confinement = Confinement.anyKey
     /// The session represents a client of another node, which has routed its commands.
     public var isHosted = false
-    /// For such a session: the keys of its commands have left a strong keyspace, so these are routed as a client's are.
+    /// For a hosted session: the keys of its commands have left a strong keyspace, so the commands are routed again
+    /// like those of a local client.
     public var isRoutedAgain = false
-    /// For such a session: the partitions that a command without keys, such as KEYS or WAIT, has to cover.
+    /// For a hosted session: the partitions that a command without keys, such as KEYS or WAIT, has to cover.
     public var scope: PartitionSet?
-    /// With a `scope`: the converted keyspaces whose keys the origin takes to be strong. During a conversion this node may
-    /// not agree, and all parts of a KEYS need the same view.
+    /// With a `scope`: the converted keyspaces whose keys the forwarding node treats as strong. During a conversion
+    /// this node may not agree, and all parts of a KEYS need the same view.
     public var strongAtOrigin: [KeyspaceID] = []
-    /// With a `scope`: the origin of a DBSIZE has asked the keyspaces itself, which one of release 0.11 does not.
+    /// With a `scope`: the node that forwarded a DBSIZE counts the strong keys itself. A node of release 0.11 does not.
     public var originCountsStrongKeys = false
-    /// For such a session: the id of its client, if that is a client of this node.
+    /// For a hosted session: the id of the client that it represents, if that client is connected to this same node.
     public var loopbackClient: UInt64?
 
     public init() {}

@@ -82,7 +82,7 @@ public final class LibraryCatalog: Sendable {
         return rules
     }
 
-    /// Has the next `update` read these libraries again.
+    /// Marks these libraries so that the next `update` reads their stored texts again.
     func markStale(_ selection: Selection) {
         contents.withLock { contents in
             switch selection {

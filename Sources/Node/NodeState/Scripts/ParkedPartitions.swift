@@ -1,7 +1,8 @@
-/// The partitions that a long script has locked, with the facts that other threads would otherwise have to wait for.
+/// The partitions that a long script has locked, with summaries that other threads can read without waiting for the
+/// lock.
 ///
-/// The script thread parks a partition after locking it, and ends that before it commits. Its writes are only drafted in
-/// between, so a summary is exact for as long as it can be read.
+/// The script thread parks a partition after locking it, and unparks it before it commits. In between, its writes are
+/// only in a draft, so a summary is exact for as long as it can be read.
 import A2Base
 import A2Keyspace
 import Synchronization

@@ -63,7 +63,8 @@ public final class ScriptStore: Sendable {
     public let long = Guarded<LongScript?>(nil)
     /// SCRIPT KILL sets it, and the script thread clears it before its next script.
     public let isKilled = Atomic<Bool>(false)
-    /// The script of each strong keyspace, once it has run for as long as a loop would allow.
+    /// The running script of each strong keyspace. It is listed once it has exceeded the time that an event loop would
+    /// allow.
     public let strong = Guarded<[KeyspaceID: (kind: ScriptKind, isKilled: Bool)]>([:])
     /// The overdue scripts that this node's clients have sent to strong keyspaces, by request slot.
     private let overdue = Guarded<[UInt64: LongScript]>([:])
@@ -72,7 +73,7 @@ public final class ScriptStore: Sendable {
     public let isClosed = Atomic<Bool>(false)
     /// The keys that the script thread copies in parts. A loop reads them when that thread reserves partitions.
     public let copiedKeys = Guarded<Set<[UInt8]>>([])
-    /// How long a script may run on a loop, and how long in total.
+    /// How long a script may run on an event loop. `ticksMax` limits its total time.
     public let loopTicksMax = Atomic<UInt64>(.max)
     public let ticksMax = Atomic<UInt64>(.max)
     private let luaBytesMax = Atomic<Int>(0)
@@ -130,7 +131,8 @@ public final class ScriptStore: Sendable {
         }
     }
 
-    /// For a request from another node, which brings the `texts` once this node has asked for them.
+    /// Caches the `texts` of a forwarded request, and returns whether its scripts are known here. The sender includes
+    /// the texts only after this node has asked for them.
     public func knows(_ hashes: [[UInt8]], afterAdding texts: [[UInt8]]) -> Bool {
         for text in texts {
             if let script = text.withView({ try? Script($0, ScriptHash(of: $0)) }) { remember(script, isBrought: true) }
@@ -155,7 +157,8 @@ public final class ScriptStore: Sendable {
         noteChange(of: .fields([]))
     }
 
-    /// A user's script must not keep the operator from revoking that user.
+    /// Kills the long-running script if it belongs to one of these users, so that it cannot keep the operator from
+    /// revoking the user.
     public func kill(ofUsers names: ArraySlice<[UInt8]>) {
         long.withLock { if let user = $0?.user, names.contains(user) { isKilled.store(true, ordering: .relaxed) } }
     }

@@ -10,7 +10,7 @@ public final class IndexMemory: Sendable {
     /// The figures of one partition, or their sum.
     public struct Progress: Equatable, Sendable {
         public var bytes = 0
-        /// The keys that the first reading has to look at, and those that it has seen.
+        /// The number of keys that the initial build has to read, and the number that it has read.
         public var keyCount = 0
         public var seenKeyCount = 0
 
@@ -52,7 +52,8 @@ public final class IndexMemory: Sendable {
         }
     }
 
-    /// The index is taken to shrink with the data. Returns whether it is no longer abandoned.
+    /// Ends the abandonment if the index would fit now, and returns whether it did. The memory that the index needs is
+    /// assumed to shrink in proportion to the data.
     fileprivate func resume(ifItFits memory: borrowing MemoryBudget) -> Bool {
         let dataBytes = memory.dataBytes
         let freeBytes = memory.indexRetryBytes
@@ -88,7 +89,8 @@ extension Node {
                 + "and how much it needs, then raise memory-limit or drop the index")
     }
 
-    /// One at a time, because two indexes that each fit would otherwise make each other fail again and again.
+    /// Resumes at most one abandoned index. Two indexes that each fit alone would otherwise make each other fail
+    /// repeatedly.
     func resumeAbandonedIndex() {
         guard indexes.generation > 0, case let all = indexes.contents.indexes,
             all.contains(where: { $0.memory.isAbandoned }), !all.contains(where: { $0.memory.isBuilding }),

@@ -19,7 +19,8 @@ public final class LoopStatistics: Sendable {
     /// The counters' values at the last reset.
     private let baseline = LoopCounts()
 
-    /// Client libraries expect these errors, as do the users of locks and budgets. The last two have findings of their own.
+    /// Errors that do not count as failures, because client libraries and the users of locks and budgets expect them.
+    /// LOADING and WRONGPASS have findings of their own.
     private static let routineCodes = [
         "MOVED", "ASK", "NOSCRIPT", "BUSYGROUP", "VERMISMATCH", "EXHAUSTED", "LOADING", "WRONGPASS",
     ]
@@ -93,7 +94,7 @@ public final class LoopStatistics: Sendable {
         {
             return
         }
-        // A forwarded request does not name a user who may do everything.
+        // A forwarded request omits the user's name if that user may do everything.
         let name = user === User.unrestricted ? nil : user?.name
         let failure = CommandFailure(code: code, row: command?.pointee.index, user: name)
         failures.withLock { $0.add(failure) }

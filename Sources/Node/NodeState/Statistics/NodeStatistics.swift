@@ -127,7 +127,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
         return sum
     }
 
-    /// The times from the arrival of their requests to the replies; see `WaitCause`.
+    /// The times from the arrival of the applications' requests to their replies, over all loops; see `WaitCause`.
     public var waitSum: LoopStatistics.Row {
         var sum = LoopStatistics.Row()
         for loop in loops { loop.addWaits(to: &sum) }

@@ -60,7 +60,7 @@ public struct ConversionOutcome: Equatable, Sendable {
 }
 
 extension KeyspaceCatalog.Entry {
-    /// The latest one; nil if the keyspace was never converted.
+    /// The latest conversion order; nil if the keyspace was never converted.
     public var order: ConversionOrder? { release ?? definition?.adoption }
 
     /// The outcome of the latest order, once a member has recorded it.

@@ -17,7 +17,8 @@ import A2Base
 import A2Consensus
 
 public enum KeyspaceVote: Equatable, Sendable {
-    /// The node has no keys under the prefix, and agrees to no overlapping wish. It votes once this is on its disk.
+    /// The node has no keys under the prefix, and will agree to no overlapping wish. It votes once this pledge is on
+    /// its disk.
     case pledged
     /// `members` are those that the node knew. They have to vote too.
     case yes(applicant: [UInt8], members: [UInt8])
@@ -74,12 +75,13 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         public var votes: [UInt8: KeyspaceVote] = [:]
         public var firstVoters: Configuration?
         public var heardBy: Set<UInt8> = []
-        /// The nodes that had not seen it open when its creator was no member any more.
+        /// The nodes that found the keyspace still unopened after its creator had ceased to be a member.
         public var orphanedBy: Set<UInt8> = []
         public var release: ConversionOrder?
         public var outcomes: [UInt8: ConversionOutcome] = [:]
         public var isDropped = false
-        /// A recovery has dropped it, so its voters may have acknowledged writes that the new keyspace lacks.
+        /// A recovery has dropped this keyspace, so its voters may have acknowledged writes that the new keyspace
+        /// lacks.
         public var isSuperseded = false
         /// Its voters belong to another cluster, so the node recovers it without an operator.
         public var isRestored = false

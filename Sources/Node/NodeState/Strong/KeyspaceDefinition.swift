@@ -36,7 +36,8 @@ public struct KeyspaceDefinition: Equatable, Sendable {
         self.init(name: "db\(database)" + (suffix.isEmpty ? "" : "-" + suffix.text), database: database, prefix: prefix)
     }
 
-    /// Names appear in INFO and in the labels of metrics.
+    /// Whether this is a valid name of a keyspace. Names are restricted because they appear in INFO and in metric
+    /// labels.
     public static func isName(_ name: ByteView) -> Bool {
         1...nameBytesMax ~= name.count && name.raw.allSatisfy(isNameByte)
     }

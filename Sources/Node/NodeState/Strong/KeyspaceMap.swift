@@ -6,7 +6,7 @@ public final class Keyspace: Sendable {
     /// Zero for a keyspace that the configuration declares and the catalog lacks.
     public let id: KeyspaceID
     public let definition: KeyspaceDefinition
-    /// Until then its keys are neither CRDT keys nor strong ones.
+    /// While this is false, the keyspace's keys are neither CRDT keys nor strong ones.
     public let isOpen: Bool
 
     public init(_ id: KeyspaceID, _ definition: KeyspaceDefinition, isOpen: Bool) {
@@ -65,7 +65,8 @@ private struct PrefixTable {
 public final class KeyspaceMap: Sendable {
     /// The open ones come first, and win where a keyspace that is being created overlaps them.
     public let keyspaces: [Keyspace]
-    /// Rises whenever existing keys enter or leave a keyspace. No watch and no client's cache outlasts that.
+    /// Rises whenever existing keys enter or leave a keyspace. Each rise invalidates all watches and all clients'
+    /// caches.
     public let epoch: Int
     private let byDatabase: [PrefixTable]
 

@@ -6,10 +6,11 @@ import A2Options
 import Synchronization
 
 public struct KeyspaceRegistry: ~Copyable, Sendable {
-    /// What this process knows of a conversion beyond the catalog. Without that, as after a restart, the keys of an open
-    /// keyspace go to its owner, who knows on which side they are.
+    /// What this process knows of a conversion beyond the catalog. Without a stance, as after a restart, commands for
+    /// the keys of an open keyspace go to its owner, which knows whether they are strong keys or CRDT keys.
     public enum Stance: Sendable {
-        /// This process has voted for the adoption, which cannot end before it has frozen.
+        /// This process has voted for the adoption, and still serves the keys as CRDT keys. The adoption cannot end
+        /// before this process has frozen them.
         case servesUntilFreeze
         case returned
     }
@@ -94,7 +95,7 @@ public struct KeyspaceRegistry: ~Copyable, Sendable {
 
     public func adopt(_ catalog: KeyspaceCatalog) { update { $0.catalog = catalog } }
 
-    /// `returned` is final.
+    /// Sets or clears the stance on a keyspace. Does nothing once the stance is `returned`, which is final.
     public func setStance(_ stance: Stance?, on id: KeyspaceID) {
         update { if $0.stances[id] != .returned { $0.stances[id] = stance } }
     }
@@ -158,7 +159,8 @@ extension Node {
         }
     }
 
-    /// The operator replaces the next voter as soon as this node is ready. Until it has caught up, its catalog may lack keyspaces.
+    /// Why the node is not ready because of its strong keyspaces; nil if it is. Readiness must wait for them, because
+    /// the operator then replaces the next voter. `hasCatalog` is false while the catalog may still lack keyspaces.
     func keyspaceObstacle(hasCatalog: Bool) -> String? {
         if cluster.keyspaces.hasStarted.load(ordering: .relaxed) { return nil }
         let statuses = statusesOfOpenKeyspaces

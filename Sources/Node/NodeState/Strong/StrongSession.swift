@@ -6,7 +6,7 @@ public enum ReadMode: Sendable {
     case consistent
     /// A voter of this region answers from its committed state.
     case local
-    /// The voter with the lowest round trip does.
+    /// The voter with the lowest round trip answers from its committed state.
     case nearest
 }
 
@@ -40,9 +40,9 @@ public struct StrongSession: Sendable {
     public var redirect = Redirect.refused
     /// The session stands for a client at a keyspace's voter, where the reasons to reject CRDT writes do not apply.
     public var isHosted = false
-    /// For such a session: the voter or the client's own node is at its maxmemory.
+    /// For a hosted session: the voter or the client's own node is at its maxmemory.
     public var isShortOfMemory = false
-    /// For such a session: the other nodes have outvoted the voter's wall clock.
+    /// For a hosted session: the other nodes have outvoted the voter's wall clock.
     public var distrustsClock = false
 
     public init() {}

@@ -88,7 +88,7 @@ enum Vector {
 }
 
 struct VectorColumn {
-    /// The components of all vectors. A field uses one of the two.
+    /// The components of all vectors. A field uses either `singles` or `doubles`, depending on its precision.
     private var singles: [Float] = []
     private var doubles: [Double] = []
     private var documents: [UInt32] = []
@@ -152,7 +152,8 @@ struct VectorColumn {
             for index in documents.indices { visit(index, distance(ofDoubles: index, to: components, metric)) }
         case .single(let components):
             func measure(_ index: Int) { visit(index, Double(distance(ofSingles: index, to: components, metric))) }
-            // The estimates of all vectors cost as much as the distances of a few.
+            // Estimating all vectors costs as much as a few exact distances, so it is skipped when there are few
+            // candidates.
             guard let signs, let table = target.signTable, limit < .infinity, 16 * candidates.count > documents.count
             else {
                 return documents.indices.forEach(measure)
@@ -172,7 +173,8 @@ struct VectorColumn {
         return metric == .euclidean ? sum : 1 - sum
     }
 
-    /// The same for the usual precision. Generic SIMD code would look up the metadata of its type for every vector.
+    /// Like `distance(ofDoubles:)`, for single precision. Generic SIMD code would look up its type's metadata for every
+    /// vector.
     @inline(always)
     private func distance(ofSingles index: Int, to target: [Float], _ metric: VectorFormat.Metric) -> Float {
         let start = index * target.count

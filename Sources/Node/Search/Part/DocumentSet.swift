@@ -27,7 +27,7 @@ struct DocumentSet {
         words[number >> 6] |= 1 << (number & 63)
     }
 
-    /// Spares later inserts of the numbers below `capacity` a second allocation.
+    /// If the set has no storage yet, allocates it for the numbers below `capacity`, so that later inserts need not.
     @inline(__always)
     mutating func makeRoom(capacity: Int) {
         if words.isEmpty { grow(toWords: (capacity + 63) / 64) }
@@ -84,7 +84,7 @@ struct DocumentSet {
     }
 }
 
-/// The numbers that some documents of a part get in its copy. Their order stays.
+/// Maps the numbers of the documents that a copy of a part keeps to their new numbers, in the same order.
 struct Renumbering {
     let kept: [Int]
     private var numbers: [Int?]
@@ -107,7 +107,7 @@ struct Renumbering {
 }
 
 extension Array {
-    /// Without what the elements own.
+    /// The memory of the array's buffer, without the memory that the elements refer to.
     var footprintBytes: Int { capacity * MemoryLayout<Element>.stride }
 
     /// Grows by a quarter, where `append` would double. The arrays of an index are large and live long.

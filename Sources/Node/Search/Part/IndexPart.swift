@@ -42,17 +42,17 @@ public final class IndexPart {
     let keys: TermTable
     private(set) var keyOfDocument: [UInt32] = []
     private(set) var positionOfDocument: [UInt32] = []
-    /// The numbers that stand for the present state of a key, and those of them that are documents. The others have
-    /// failed, or only have a deadline at which the key may become a document.
+    /// `current` has the document numbers that describe the present state of a key, and `live` those that are indexed.
+    /// The others have failed the schema, or only have a deadline at which the key may become a document.
     private var current = DocumentSet()
     private(set) var live = DocumentSet() { didSet { knownLiveTotals = nil } }
     private var knownLiveTotals: TextTotals?
     private var failed = DocumentSet()
     public private(set) var latestFailure: Failure?
     private var deadlines = Column<Int64>()
-    /// Of the documents that have a score of their own.
+    /// The scores of the documents that have a score of their own.
     private var scores = Column<Double>()
-    /// Until then `removeDue` has nothing to do.
+    /// Before this time, `removeDue` has nothing to do.
     public private(set) var earliestDeadlineMilliseconds = Int64.max
     let text: TextIndex
     /// Empty until the first document, because most parts of a small index have none.
@@ -335,7 +335,7 @@ public struct PartSlice {
 
 /// The sizes that FT.INFO sums over the parts. Stale entries count until their part is copied.
 public struct IndexCensus {
-    /// Nodes exchange the first three.
+    /// Only the first three figures are sent between nodes.
     public enum Figure: Int, CaseIterable {
         case documents, failures, footprintBytes
         case numbers, terms, postings, postingBytes, positions, positionBytes, keyBytes, documentBytes

@@ -19,10 +19,11 @@ struct SignCodes {
     /// The number of vectors from which the centre was computed.
     private let centredCount: Int
 
-    /// Fewer dimensions give too rough an estimate, and fewer vectors are measured as quickly.
+    /// Codes are used only from these sizes on: fewer dimensions estimate too roughly, and fewer vectors are as quick
+    /// to measure.
     static var dimensionsMin: Int { 128 }
     static var vectorCountMin: Int { 16 }
-    /// The mean of this many vectors hardly moves.
+    /// The centre is computed from at most this many vectors, because more would hardly move their mean.
     private static var centredCountMax: Int { 256 }
     private static var blockCount: Int { Int(a2_block_codes) }
 
@@ -45,7 +46,7 @@ struct SignCodes {
 
     private var rowCount: Int { Self.rowCount(dimensions: centre.count) }
     private var blockBytes: Int { Self.blockCount * (rowCount + 2 * MemoryLayout<Float>.size) }
-    /// Of the inner product in a distance.
+    /// The factor of the inner product in the metric's distance.
     private var weight: Float { metric == .euclidean ? 2 : 1 }
     var footprintBytes: Int { centre.footprintBytes + blocks.footprintBytes }
     var needsNewCentre: Bool { centredCount < Self.centredCountMax && count >= 2 * centredCount }

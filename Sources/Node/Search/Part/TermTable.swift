@@ -8,9 +8,10 @@ import A2Base
 
 final class TermTable {
     private struct Term {
-        /// In `bytes`.
+        /// The offset in `bytes` at which the term ends.
         let end: Int
-        /// For the table's owner. A search that finds the term has it in the cache.
+        /// A number that the table's owner stores with the term. It is kept here so that a lookup loads it into the CPU
+        /// cache too.
         var value = -1
     }
 
@@ -50,7 +51,7 @@ final class TermTable {
         var number = prefix.isEmpty ? 0 : (0..<sortedCount).firstSorted { term($0) >= prefix }
         while number < count {
             let term = term(number)
-            // The first byte spares most terms a call.
+            // Comparing the first byte first avoids a function call for most terms.
             if prefix.isEmpty
                 || term.count >= prefix.count && term[0] == prefix[0] && term.slice(0, prefix.count) == prefix
             {
@@ -138,7 +139,8 @@ struct Posting {
     }
 }
 
-/// Reads what `InvertedIndex` has written, so it checks nothing. `ByteReader` takes a call for most document numbers.
+/// Decodes the postings that `InvertedIndex` has written, without checks. `ByteReader` would cost a function call for
+/// most document numbers.
 private struct PostingReader {
     var at: UnsafePointer<UInt8>
 

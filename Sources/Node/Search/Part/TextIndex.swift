@@ -6,7 +6,8 @@ struct TextTotals {
     var length = 0.0
 }
 
-/// The weights of all words of a document, and those of its most frequent word in any field.
+/// The summed weights of all words of a document, and the weighted frequency of its most frequent word, over all
+/// fields.
 struct TextSize {
     let length: Float
     let topFrequency: Float
@@ -46,7 +47,8 @@ final class TextIndex {
 
     /// A word is in one chain, so its stem in another language is indexed as a word that begins with this byte.
     private static var foreignMark: UInt8 { 0xFF }
-    /// Keeps phrases, and words within a slop, from spanning two values of a field. Only phrases cannot span two fields.
+    /// The gap in word positions that keeps phrases, and words within a slop, from spanning two values of a field.
+    /// Across two fields, only phrases are kept from matching.
     private static var positionGap: Int { 100 }
 
     init(seed: UInt64) {

@@ -119,7 +119,7 @@ extension QueryPlan {
                 keys.append(SortKey(slot: try layout.slot(of: property), isDescending: isDescending))
             }
             if let countMax, countMax > 0 { page = 0..<countMax }
-            // The keys may be computed after the LIMIT.
+            // The sort keys may be computed after the LIMIT, so the combined step moves to the place of this SORTBY.
             if let former = arrangement.take() { steps.remove(at: former) }
         case .page(let range): page = range
         }

@@ -9,7 +9,8 @@ public struct QueryPlan {
         public internal(set) var payloadSlot: Int?
         public internal(set) var hasSortKey = false
         public internal(set) var sortSlot: Int?
-        /// From this one of `RowLayout.identifiers` on, a path in JSON yields the array of all its matches.
+        /// From this index in `RowLayout.identifiers` on, a JSON path yields the array of all its matches; nil if none
+        /// does.
         public internal(set) var firstListedIdentifier: Int?
     }
 

@@ -27,7 +27,8 @@ public final class QueryRun {
     /// Whether `countTerms` also learns where the best matches are, so that `nextPartition` directs the search.
     public let ranksPartitions: Bool
     private var outlook = Outlook()
-    /// Of the partitions that have matches, or may have. The best is last once they are ranked.
+    /// The first-pass results of the partitions that have or may have matches. After ranking, the best partition is
+    /// last.
     private var outlooks: [Outlook] = []
     private var isRanked = false
 
@@ -35,13 +36,13 @@ public final class QueryRun {
     private struct Outlook {
         var partition = 0
         var matchCount = 0
-        /// One for each part.
+        /// For each part, the range of its score shares in `Scores`.
         var shares: [Range<Int>] = []
         /// Infinite if it is not known.
         var bestScore = 0.0
     }
 
-    /// This many rows are made in one slice, whatever their size.
+    /// A slice makes at least this many rows, whatever their size.
     private static var rowsPerSliceMin: Int { 16 }
 
     public init(_ plan: QueryPlan, onlyCollects: Bool, bytesMax: Int) {
@@ -49,7 +50,8 @@ public final class QueryRun {
         scores = plan.hasScores && plan.query.root.canScore ? Scores(for: plan) : nil
         var steps = plan.steps
         if onlyCollects {
-            // Any of the rows up to the end of the first page may be on that page.
+            // A run that only collects keeps all rows up to the end of the first page, since any of them may end up on
+            // that page.
             steps =
                 if case .arrange(let keys, let page) = steps.first { [.arrange(keys, 0..<page.upperBound)] } else { [] }
         }
@@ -96,8 +98,8 @@ public final class QueryRun {
         outlooks.append(exchange(&outlook, with: Outlook()))
     }
 
-    /// The partition to search next; nil once no other had a match that would enter the page. The matches of those that
-    /// are left out count as the first pass saw them.
+    /// The partition to search next; nil once no remaining partition has a match that would enter the page. For the
+    /// skipped partitions, the total uses the match counts of the first pass.
     public func nextPartition() -> Int? {
         guard let scores, let sorter else { return nil }
         if !exchange(&isRanked, with: true) {
@@ -115,8 +117,8 @@ public final class QueryRun {
         return nil
     }
 
-    /// Returns the position up to which it has searched. `postpones` gets the documents that are about to be loaded, and
-    /// ends the search before it has begun if it returns true.
+    /// Returns the position up to which the slice was searched. `postpones` is called with the documents that are about
+    /// to be loaded. If it returns true, nothing is searched.
     public func search(_ slice: PartSlice, loader: some DocumentLoader, postpones: ([Int]) -> Bool)
         throws(SearchError) -> Int
     {
@@ -259,8 +261,8 @@ private final class RowSource {
 
     /// The matches that the sorter may keep, as far as the index can tell.
     ///
-    /// If the sorter keeps at most `countMax` rows, only the best are returned. More could take several slices, and a
-    /// match must not give way to one that is deleted before its slice.
+    /// If the sorter keeps at most `countMax` rows, only the best matches are returned. A larger set is not trimmed: it
+    /// could take several slices, and a match must not be displaced by one that is deleted before its slice.
     func contenders(among matches: DocumentSet, for sorter: Sorter, trimsTo countMax: Int) -> [Int] {
         let key = sorter.keys[0]
         let origin = layout.origins[key.slot]
@@ -292,7 +294,8 @@ private final class RowSource {
         }
     }
 
-    /// The matches whose order is negative, and those at zero unless their keys follow `lastKey`.
+    /// The matches for which `order` is negative, and those for which it is zero unless their keys sort after
+    /// `lastKey`.
     @inline(always)
     private func select(_ matches: DocumentSet, _ lastKey: [UInt8]?, order: (Int) -> Int) -> [Int] {
         let part = matcher.part

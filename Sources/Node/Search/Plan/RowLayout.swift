@@ -21,7 +21,7 @@ public struct RowLayout: Sendable {
     public private(set) var named: [(name: [UInt8], slot: Int)] = []
     /// Rows have all fields of their documents too.
     var loadsAllFields = false
-    /// The rows are made before their documents are indexed.
+    /// Rows read values only from the documents and never from the index, because they are made before indexing.
     var readsOnlyDocuments = false
     /// After a GROUPBY a row no longer stands for a document.
     private var isGrouped = false

@@ -14,7 +14,7 @@ extension QueryPlan {
     }
 
     private static var hitCountMax: Int { 1_000_000 }
-    /// Each is looked up in every part.
+    /// The most keys after INKEYS. They are limited because each is looked up in every part.
     private static var keyCountMax: Int { 65536 }
     private static let declinedOptions: Set<String> = [
         "HIGHLIGHT", "SUMMARIZE", "EXPLAINSCORE", "EXPANDER", "PAYLOAD", "FORMAT",

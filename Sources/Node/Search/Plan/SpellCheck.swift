@@ -18,7 +18,7 @@ public struct SpellCheck {
     public private(set) var excluded: [[UInt8]] = []
     public let timeoutMilliseconds: Int
 
-    /// Each is compared with every word of the index.
+    /// The most words in a query. They are limited because each is compared with every word of the index.
     private static var wordCountMax: Int { 256 }
 
     /// `arguments` follow the query.

@@ -27,8 +27,8 @@ final class Matcher {
     @inline(always)
     func places(ofTerm term: Int) -> Range<Int> { hits.places(of: term, in: part, among: documents) }
 
-    /// For KNN, all that have a vector match: the nearest are chosen across the parts.
-    /// Those that are farther than `distanceMax` cannot be among them.
+    /// The matching documents. For KNN, all with a vector match, because the nearest are chosen across the parts; those
+    /// farther than `distanceMax` are left out, since they cannot be among the nearest.
     func matches(distanceMax: Double) -> DocumentSet {
         for vector in distances.indices { distances[vector].removeAll(keepingCapacity: true) }
         let found = matches(of: query.root, among: documents)
@@ -42,7 +42,7 @@ final class Matcher {
         case .nothing: break
         case .everything: return candidates
         case .optional(let inner):
-            // A range of vectors yields its distances.
+            // The result is unused, but evaluating a vector range computes the distances that rows may need.
             if !query.vectors.isEmpty { _ = matches(of: inner, among: candidates) }
             return candidates
         case .term, .anyOf:
@@ -88,7 +88,8 @@ final class Matcher {
         }
     }
 
-    /// The first evaluation of a node has the most candidates. Those for the scores repeat it with fewer.
+    /// The candidates within `radius` of a vector. The distances are cached by the first call, which has the most
+    /// candidates. Later calls, for scoring, have a subset.
     private func documents(among candidates: DocumentSet, within radius: Double, of vector: Int) -> DocumentSet {
         var known = exchange(&distances[vector], with: [])
         defer { distances[vector] = known }

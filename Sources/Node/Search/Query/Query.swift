@@ -62,7 +62,8 @@ struct VectorTarget {
         signTable = if format.hasSignCodes, case .single(let components) = vector { SignTable(components) } else { nil }
     }
 
-    /// By how many bounds of its standard error an estimate of `SignCodes` must miss. The default width gives 1.4.
+    /// A vector is skipped only if its `SignCodes` estimate exceeds the limit by this many times the bound of its
+    /// standard error. The default search width gives 1.4.
     var margin: Float {
         Float(1.4 + 0.2 * a2_binary_logarithm(Double(searchWidth ?? format.graph?.searchWidth ?? 10) / 10))
     }

@@ -25,7 +25,8 @@ struct QueryBuilder {
     private var nodeCount = 0
     private var scanCount = 0
 
-    /// Each node costs a few lookups in every part, and each scan reads all terms or a whole column.
+    /// The limits of a query. Each node costs a few lookups in every part, and each scan reads all terms or a whole
+    /// column.
     private static var nodeCountMax: Int { 16384 }
     private static var scanCountMax: Int { 256 }
     private static var vectorCountMax: Int { 16 }
@@ -273,7 +274,8 @@ struct QueryBuilder {
         for (name, value) in options { try apply(option: name, value, toVector: vector) }
     }
 
-    /// The options that steer the walk of a graph are only checked, apart from EF_RUNTIME.
+    /// Applies an option of a vector query. No graph is built, so the options of HNSW are only validated, apart from
+    /// EF_RUNTIME.
     private mutating func apply(option: [UInt8], _ value: [UInt8], toVector vector: Int) throws(SearchError) {
         let isNearest = query.nearest?.vector == vector
         let hasGraph = query.vectors[vector].format.graph != nil

@@ -15,7 +15,7 @@ struct QueryLexer {
         case parameter([UInt8])
         case symbol(Unicode.Scalar)
         case arrow, end
-        /// No rule of the grammar takes it.
+        /// A token that no rule of the grammar accepts, so it causes a syntax error.
         case unknown
     }
 
@@ -88,7 +88,8 @@ struct QueryLexer {
         token = .end
     }
 
-    /// Text that a user has typed, such as "what's new, C++?", remains a valid query.
+    /// Whether the byte only separates words. Most punctuation does, so that typed text such as "what's new, C++?" is a
+    /// valid query.
     private func isSeparator(_ byte: UInt8, touchesWord: Bool) -> Bool {
         if isFirstDialect || byte.isSpace { return true }
         return !isInTags && (touchesWord || !"@$!=<>^\\".utf8.contains(byte))
@@ -103,7 +104,7 @@ struct QueryLexer {
         let allowsPrefix = scan("*")
         // An apostrophe after a word begins no quotation.
         if !(touchesWord && first == "'"), let operand = scanOperand() {
-            // The parts of a tag such as a-1 would be joined by a space.
+            // Reject a tag such as a-1, because its parts would be joined by a space.
             if isInTags, touchesWord, !isFirstDialect { return .unknown }
             return affix(of: operand, allowsPrefix: allowsPrefix)
         }
@@ -181,14 +182,15 @@ struct QueryLexer {
         return word
     }
 
-    /// The longer of the two.
+    /// Scans a word or a number, whichever is longer at this position.
     private mutating func scanWordOrNumber() -> [UInt8]? {
         let start = offset
         _ = scan("-") || isInTags && scan("+")
         var numberEnd = start
         if case let digits = text[offset...].prefix(while: \.isDigit), !digits.isEmpty {
             offset = digits.endIndex
-            // A document's text is divided at a point, but its tags are not. An array would lose the indexes.
+            // Only in a tag does a number include its fraction, because a document's text is split at a point. The type
+            // is ArraySlice to keep the indexes of `text`.
             let fraction: ArraySlice = isInTags && scan(".") ? text[offset...].prefix(while: \.isDigit) : []
             numberEnd = fraction.isEmpty ? digits.endIndex : fraction.endIndex
         }

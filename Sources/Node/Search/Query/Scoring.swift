@@ -16,13 +16,13 @@ struct TermStatistics {
     /// For each term of the query, the number of documents that have it.
     private var frequencies: [Int]
 
-    /// The customary constants of BM25: how soon repetitions stop counting, and how much a long text is held against it.
+    /// The customary constants of BM25: how soon repetitions stop counting, and how much a long text is penalized.
     private static var saturation: Double { 1.2 }
     private static var lengthInfluence: Double { 0.75 }
 
     init(for query: Query) { frequencies = query.terms.map { _ in 0 } }
 
-    /// The matcher has begun this slice.
+    /// Adds the counts of a slice. `Matcher.begin` must have been called for that slice.
     mutating func add(_ slice: PartSlice, _ matcher: Matcher) {
         let totals = slice.totals
         documentCount += totals.documentCount
@@ -30,7 +30,8 @@ struct TermStatistics {
         for term in frequencies.indices { frequencies[term] += matcher.places(ofTerm: term).count }
     }
 
-    /// Documents may have arrived since they were counted, so a count may be zero.
+    /// The inverse document frequency of a term. Its count may be zero, because documents may have arrived since the
+    /// counting.
     fileprivate func rarity(of term: Int, _ scorer: Scorer) -> Double {
         let having = Double(max(frequencies[term], 1))
         let all = max(Double(documentCount), having)
@@ -71,7 +72,7 @@ final class Scores {
     /// The contribution of one query node to the score of a document.
     private struct Share {
         let document: Int32
-        /// Negative for `*`.
+        /// The term's position in the query; negative for `*`.
         let term: Int32
         let weight: Double
         let frequency: Double
@@ -81,7 +82,7 @@ final class Scores {
     private let scorer: Scorer
     private let termCount: Int
     var statistics: TermStatistics
-    /// Of each term, once all parts are counted.
+    /// The inverse document frequency of each term, once all parts are counted.
     private var rarities = FlatArray<Double>()
     private var sums = FlatArray<Double>()
     private var kept = FlatArray<Share>()
@@ -98,7 +99,8 @@ final class Scores {
 
     var canKeepShares: Bool { kept.count < Self.keptCountMax }
 
-    /// Returns the places of the shares, for `bestScore`; nil if they do not tell the scores.
+    /// Stores the shares of these matches, and returns their range for `bestScore`; nil if the scores cannot be derived
+    /// from them.
     func keepShares(of matches: DocumentSet, _ matcher: Matcher) -> Range<Int>? {
         guard matcher.part.schema.scoreField == nil else { return nil }
         let start = kept.count
@@ -108,7 +110,8 @@ final class Scores {
         return canKeepShares ? start..<kept.count : nil
     }
 
-    /// It adds in the same order as `compute`, so the result has the same bits.
+    /// The highest score among the stored shares in this range. It adds in the same order as `compute`, so both round
+    /// alike.
     func bestScore(among places: Range<Int>) -> Double {
         prepareRarities()
         for place in places { sums[Int(kept[place].document)] = 0 }
@@ -130,7 +133,7 @@ final class Scores {
         sums.extend(to: matcher.part.numberCount, with: 0)
         matches.forEach { sums[$0] = 0 }
         let weight = matcher.part.schema.scoreField != nil ? 1 : matcher.part.schema.score
-        // The matches are those of the root, so it need not be evaluated again.
+        // The matches already satisfy the root node, so the root need not be evaluated again.
         if case .allOf(let nodes, _) = matcher.query.root {
             for node in nodes { add(node, for: matches, weight: weight, matcher) }
         } else {

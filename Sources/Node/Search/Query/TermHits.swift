@@ -11,7 +11,7 @@ final class TermHits {
 
     private struct Term {
         let lookup: TextIndex.Lookup
-        /// In `hits`; negative until the term is read in the present part.
+        /// The index of the term's first hit in `hits`; negative until the term is read in the present part.
         var start = -1
         var end = -1
     }
@@ -22,7 +22,8 @@ final class TermHits {
     /// The lookups point into these.
     private var bytes = FlatArray<UInt8>()
     private var hits = FlatArray<Hit>()
-    /// For each document, where it was last added to `hits`. A stale number is recognized there.
+    /// For each document, the index in `hits` at which it was last added. A stale index is detected by checking that
+    /// hit.
     private var placeOfDocument = FlatArray<Int>()
 
     /// Beyond this, the terms of a long query are read again when they are needed.
@@ -43,7 +44,7 @@ final class TermHits {
 
     func begin(_ part: IndexPart) {
         forget()
-        // The cache misses of the first terms overlap.
+        // Prefetch the first terms, so that their cache misses overlap.
         for term in 0..<min(terms.count, Self.prefetchedCountMax) { part.text.prefetch(terms[term].lookup) }
     }
 

@@ -10,7 +10,7 @@ indirect enum Expression {
     case binary(Expression, Operator, Expression)
     case call(Function, [Expression])
 
-    /// Where one begins with another, the longer comes first.
+    /// If one operator is a prefix of another, the longer one is listed first.
     enum Operator: String, CaseIterable {
         case or = "||"
         case and = "&&"
@@ -108,7 +108,7 @@ extension Value {
 }
 
 extension Expression.Operator {
-    /// For `||` and `&&` the left value has not decided the result.
+    /// Applies the operator. For `||` and `&&`, it is called only if the left value alone has not decided the result.
     fileprivate func result(_ left: Value, _ right: Value) throws(SearchError) -> Value {
         func compare(_ holds: (Int) -> Bool) -> Value { Value(left.order(against: right).map(holds) ?? false) }
         func compute(_ operation: (Double, Double) -> Double) throws(SearchError) -> Value {

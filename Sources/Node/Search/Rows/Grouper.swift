@@ -51,7 +51,7 @@ final class Grouper {
     private struct Total {
         var count = 0
         var number = 0.0
-        /// For STDDEV, `number` is the mean, and this the sum of the squared distances from it.
+        /// For STDDEV: the sum of the squared distances from the mean, which is kept in `number`.
         var squares = 0.0
         var numbers: [Double] = []
         var seen: Set<[UInt8]> = []
@@ -60,7 +60,7 @@ final class Grouper {
 
     let keySlots: [Int]
     private let reducers: [Reducer]
-    /// No order depends on the seed, so the process' own will do.
+    /// The order of the results does not depend on the hash seed, so the random seed of the process can be used.
     private let groupKeys = TermTable(seed: UInt64(truncatingIfNeeded: Hasher().finalize()))
     /// In the order of their first rows.
     private var rows = RowQueue()
@@ -171,7 +171,8 @@ final class Grouper {
         return row
     }
 
-    /// By the nearest rank. It selects, because sorting a large group would stall other clients.
+    /// The quantile by the nearest-rank method. It uses selection, because sorting a large group would stall other
+    /// clients.
     private static func quantile(_ fraction: Double, of numbers: consuming [Double]) -> Double {
         var numbers = numbers
         let rank = max(Int((fraction * Double(numbers.count)).rounded(.up)) - 1, 0)

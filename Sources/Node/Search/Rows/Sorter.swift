@@ -1,4 +1,4 @@
-/// Keeps the first rows of an order, of any number that pass.
+/// Keeps the first `countMax` rows in sort order, out of any number of rows that are added.
 import A2Base
 
 struct SortKey {

@@ -2,9 +2,9 @@
 import A2Base
 
 public struct DocumentRules {
-    /// What a document says about itself.
+    /// The language and the score that a document states in its own fields.
     public struct Traits {
-        /// Nil for the index's language, and for its score.
+        /// A nil language or score means that the index's default applies.
         var language: String?
         var score: Double?
 

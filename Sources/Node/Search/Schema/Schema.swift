@@ -51,7 +51,7 @@ public struct Field: Equatable, Sendable {
         case sortsUnchanged = "UNF"
         case noStem = "NOSTEM"
         case noIndex = "NOINDEX"
-        /// Suffixes are found with and without it, by a scan of the terms.
+        /// Has no effect on queries: suffixes are always found by a scan of the terms.
         case suffixTrie = "WITHSUFFIXTRIE"
         case indexesEmpty = "INDEXEMPTY"
         case indexesMissing = "INDEXMISSING"

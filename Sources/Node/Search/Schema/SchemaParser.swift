@@ -143,7 +143,7 @@ extension VectorFormat {
             case "M" where graph != nil: graph?.edgeCount = try options.integer(for: label)
             case "EF_CONSTRUCTION" where graph != nil: graph?.constructionWidth = try options.integer(for: label)
             case "EF_RUNTIME" where graph != nil: graph?.searchWidth = max(try options.integer(for: label), 1)
-            // A scan needs no bound for its walk, and a column grows as it needs to.
+            // These options are ignored: queries scan and walk no graph, and columns grow on demand.
             case "EPSILON" where graph != nil, "INITIAL_CAP", "BLOCK_SIZE":
                 _ = try options.number(for: label)
             default: throw SearchError("Bad arguments for algorithm \(algorithm): \(option)")

@@ -90,7 +90,8 @@ public final class Stemmer {
     private var isCreated = false
 
     public static let defaultLanguage = "english"
-    /// Redis leaves shorter words as they are, and no language has longer ones.
+    /// The lengths of the words that are stemmed. Redis leaves shorter words as they are, and no language has longer
+    /// ones.
     private static let wordBytes = 4...256
 
     public init(language: String) { self.language = language }

@@ -126,7 +126,7 @@ enum AtlasService {
             var keysLeft = keysLeft
             for entry in try parts[0].asArray() {
                 let fields = try entry.asArray(count: 4)
-                // Collections, which Atlas does not have.
+                // Skip collections, which Atlas does not have.
                 if fields[3] == .null { continue }
                 let key = try fields[0].asBytes()
                 let version = try fields[2].asInteger()
@@ -138,7 +138,7 @@ enum AtlasService {
                 }
                 keysLeft -= 1
             }
-            // As an end, the empty key would mean that there is none.
+            // An empty `next` cannot bound the next page, because an empty end means no bound.
             guard keysLeft > 0, case .bulk(let next) = parts[1], !next.isEmpty else { return nil }
             return page(
                 from: isReversed ? start : next, to: isReversed ? next : end, keysLeft: keysLeft, isReversed: isReversed

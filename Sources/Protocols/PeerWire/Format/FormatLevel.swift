@@ -76,7 +76,7 @@ public struct MemberFormats: Equatable, Sendable {
     public var written = FormatLevel.base
     /// The highest level that its binary reads. It falls when an older binary returns.
     public var readable = FormatLevel.base
-    /// Grows with every statement of `readable`.
+    /// Grows each time that the node states `readable`, so that the latest statement wins a merge.
     public var version: UInt64 = 0
 
     public init() {}

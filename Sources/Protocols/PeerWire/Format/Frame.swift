@@ -102,7 +102,7 @@ public enum FrameCodec {
         if isGrouped { flags |= flagGrouped }
         flags |= UInt8(truncatingIfNeeded: min(dependencies.count, 3)) << 6
         var out = start
-        // The stamp overwrites the high bytes.
+        // This writes eight bytes. The stamp, written next, overwrites the unused high ones.
         out.write(littleEndian: UInt64(flags) | UInt64(UInt16(truncatingIfNeeded: partition)) << 8)
         out = start + (stampOffset - prefixBytes)
         out.write(littleEndian: stamp.rawValue)
@@ -167,7 +167,8 @@ public enum FrameCodec {
         return reader.partitionNumber()
     }
 
-    /// The same with the frame's records. It checks no more than it must to stay within `bytes`, so it only suits prefetching.
+    /// The partition, records and length of the frame at the front of `bytes`. It checks only enough to stay within
+    /// `bytes`, so use it only for prefetching.
     public static func peek(_ bytes: ByteView) -> (partition: Int, records: ByteView, byteCount: Int)? {
         guard let (checked, whole) = try? lengths(of: bytes) else { return nil }
         let flags = bytes.start[prefixBytes]

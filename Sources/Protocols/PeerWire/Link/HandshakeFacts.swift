@@ -53,7 +53,8 @@ public struct HandshakeFacts: Sendable {
         try checkCompanions(profile.companions, of: theirs)
     }
 
-    /// Every member may have forgotten its promise since the joiner collected it.
+    /// Refuses a joiner whose node id belongs to another name. The members that promised it the id may all have
+    /// forgotten that promise since.
     private func checkHolder(_ theirs: PeerIdentity) throws(Refusal) {
         guard !knows(theirs), let holder = holders.first(where: { $0.nodeID == theirs.node }),
             holder.name != theirs.name, holder.status != .former
@@ -62,7 +63,8 @@ public struct HandshakeFacts: Sendable {
             .idTaken, "the node id of \(theirs.label) belongs to \(holder.name): the node will request another id")
     }
 
-    /// A new directory replaces the member with its node id for good, although the real one may only not be mounted.
+    /// Refuses a new data directory while the former one may have the only copy of a partition. The new one would
+    /// replace the member for good, although the former one may merely not be mounted.
     private func checkSoleCopies(_ theirs: PeerIdentity) throws(Refusal) {
         let node = theirs.node
         guard !knows(theirs), let count = soleCopyCounts[node] else { return }
@@ -98,7 +100,8 @@ public struct HandshakeFacts: Sendable {
                 + "restart it with an empty data directory while all members are reachable")
     }
 
-    /// Whether the table has this directory. It may have changed its replica id unnoticed.
+    /// Whether the member table lists the peer's data directory, under any replica id: it may have changed its id
+    /// unnoticed.
     private func knows(_ theirs: PeerIdentity) -> Bool {
         table.entries.contains {
             $0.node == theirs.node
@@ -175,7 +178,8 @@ public struct HandshakeFacts: Sendable {
 }
 
 extension Refusal {
-    /// A removed node may have the only copy of its last writes.
+    /// The advice for a removed node. It begins with saving the data, because the node may have the only copy of its
+    /// last writes.
     public static let rejoinAdvice =
         "save its data with 'a2 snapshot save' (with strong keys, stop it and add --data-dir), then restart it with an "
         + "empty data directory to rejoin"

@@ -50,7 +50,8 @@ public struct Introduction: Equatable, Sendable {
     public var identity: PeerIdentity
     public var phase: Phase
     public var clusterID: ClusterID?
-    /// Random, and new for each process and each wait. Incarnations would tie between copies of an empty directory.
+    /// Decides which waiting node founds the cluster: the lowest wins. It is random, and new for each process and each
+    /// wait, because incarnations would tie between copies of an empty directory.
     public var ticket: UInt64
     /// Nil while the node waits for an id. The replica in `identity` is then meaningless.
     public var nodeID: UInt8?

@@ -49,7 +49,8 @@ public enum LinkMessage: Equatable {
     case reads(ByteView)
     /// The sender's `NodeHealth`.
     case health(ByteView)
-    /// In a spread cluster it precedes a state: the sender's phase and floor of that partition. None follows if it is absent.
+    /// In a spread cluster it precedes a state: the sender's phase and floor of that partition. No state follows if the
+    /// sender lacks the partition.
     case statePhase(request: UInt64, HoldingPhase, floor: Stamp)
     /// In a spread cluster they precede each version report, and follow each change of a serving partition's floor.
     case floors(Floors)
@@ -266,7 +267,8 @@ public struct Heartbeat: Equatable, Sendable {
 }
 
 extension Heartbeat {
-    /// A liveness-only copy: health reports and counted replicas, without the fence or the sender's progress.
+    /// A copy that is only a sign of life: it has the health reports and counted replicas, but no fence and no
+    /// progress.
     public var sign: Heartbeat {
         var sign = self
         sign.fenceTick = 0
@@ -276,7 +278,8 @@ extension Heartbeat {
         return sign
     }
 
-    /// Also true for the heartbeats of a new node that has neither a fence nor any data yet.
+    /// Whether this heartbeat is only a sign of life. Also true for those of a new node that has neither a fence nor
+    /// data yet.
     public var isSign: Bool { fenceTick == 0 && applied.isEmpty }
 }
 
@@ -324,9 +327,11 @@ public struct Acknowledgement: Equatable, Sendable {
     public var echoedUnixMilliseconds: Int64
     /// Frames applied on this link so far.
     public var frameCount: UInt64
-    /// The positions count for the partitions that take clients in this holding of the link; 0 before the first.
+    /// The number, on this link, of the downstream's holding; 0 before the first. The positions apply to the partitions
+    /// that take clients in that holding.
     public var holdingNumber: UInt64 = 0
-    /// The exceptions: new copies that may still lack earlier writes of the upstream.
+    /// The partitions to which the positions do not apply: new copies that may still lack earlier writes of the
+    /// upstream.
     public var lagging = PartitionSet()
     /// The number of the next relayed part that the downstream expects.
     public var relayedNumber: UInt64 = 0

@@ -188,7 +188,7 @@ public struct LinkOpening: Sendable {
         case (.revoked, .dialler): throw Refusal(.secretWrong, "the key of the accepting node was revoked")
         case (.unknown, _): break
         }
-        // The answer does not depend on the secret, so that it confirms no guess.
+        // The refusal is the same whether or not the secret was right, so that it does not confirm a guess.
         guard !trust.demandsInvitation else {
             throw Refusal(
                 .secretWrong,
@@ -205,7 +205,7 @@ public struct LinkOpening: Sendable {
     private func seal(_ places: [LinkPlace], _ diallers: UInt128, _ acceptors: UInt128) -> LinkSeal? {
         // Both ends decide alike: their proofs match only if their bindings are equal.
         guard binding.isEmpty else { return nil }
-        // The secret may be known to a removed node, or differ after a rotation.
+        // Prefer a key from the node keys: the peer secret may be known to a removed node, or differ after a rotation.
         let key = credentials.nodeKey.flatMap { trust.ownKey?.sharedSecret(with: $0) } ?? key
         func sealKey(_ purpose: String) -> [UInt8] {
             Self.code(of: transcript(for: purpose, places: places, diallers: diallers, acceptors: acceptors), key: key)

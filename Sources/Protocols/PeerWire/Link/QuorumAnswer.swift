@@ -16,7 +16,7 @@ public struct QuorumAnswer: Equatable, Sendable {
 
     public var round: UInt64
     public var copies: [Copy]
-    /// The question awaited the disk.
+    /// The answer is to a question with `awaitsDisk`.
     public var isDurable = false
     /// False while the node may lack writes that it has acknowledged, and its claims do not say so yet.
     public var isIntact = true

@@ -49,7 +49,7 @@ public struct QuotaMessage: Equatable, Sendable {
 
 /// Part of a heartbeat, so it follows all of the sender's earlier transfers and bookings.
 public struct ShareReport: Equatable, Sendable {
-    /// The sender divides every rate among these nodes, or more.
+    /// The sender divides every rate among at least these nodes.
     public var nodes: [UInt8] = []
     /// The sender may have spent tokens recently that it has not booked.
     public var hasUnbookedUse = false

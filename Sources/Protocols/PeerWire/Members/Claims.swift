@@ -10,7 +10,7 @@ public struct Claim: Equatable, Sendable {
         case released
         /// The member has a new copy, and is earning its vote.
         case open
-        /// The same, but it may have lost writes that it acknowledged, so it counts as silent.
+        /// Like `open`, but the member may have lost writes that it acknowledged, so it counts as silent.
         case reopened
         case voting
         /// The member has given up its vote, and still answers for its writes.
@@ -33,7 +33,7 @@ public struct Claim: Equatable, Sendable {
 public struct Claims: Equatable, Sendable {
     /// By partition; empty while all are zero.
     private var counters: [UInt32] = []
-    /// A row is compared and sent far more often than it changes.
+    /// The cached encoding of `counters`, because a row is compared and sent far more often than it changes.
     private var encoded: [UInt8] = []
     public private(set) var areAllReleased = true
 

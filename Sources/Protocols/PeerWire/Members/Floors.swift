@@ -4,9 +4,9 @@
 import A2Base
 
 public struct Floors: Equatable, Sendable {
-    /// For all confirmed and leaving partitions.
+    /// The floor of all confirmed and leaving partitions.
     public var complete = Stamp.zero
-    /// By partition.
+    /// The floor of each partition in the phase `serving`.
     public var serving: [Int: Stamp] = [:]
 
     public init() {}

@@ -92,7 +92,7 @@ extension MemberTable {
 
     private func hasSay(_ replica: Replica) -> Bool { current(replica)?.status.isGone != true }
 
-    /// All present members but one, ascending.
+    /// All present members except `replica`, ascending.
     private func voters(without replica: Replica) -> [Replica] {
         replicas.filter { $0 != replica && hasSay($0) }
     }

@@ -4,13 +4,14 @@ import A2CRDT
 
 /// A row's quota state. Times are Unix milliseconds, or 0 for never; two versions merge by the maximum of each.
 public struct MemberShares: Equatable, Sendable {
-    /// When the node detected that it had lost an earlier process' state, because its directory is new or a copy.
+    /// When the node detected that it had lost the state of an earlier process, because its directory is new or a copy.
     public var forgotMilliseconds: Int64 = 0
-    /// When every other node had reduced its share for this one.
+    /// When every other node had reduced its own share to make room for this node's.
     public var admittedMilliseconds: Int64 = 0
-    /// The last earlier time that a node lost its state or retired. Its share may have been spent unrecorded till then.
+    /// The latest time, as of this node's admission, at which any node lost its state or retired. Until then, that
+    /// node's share may have been spent without a record.
     public var restsFromMilliseconds: Int64 = 0
-    /// The time from which it is certain to spend nothing.
+    /// The time from which the node is certain to spend no more tokens.
     public var retiredMilliseconds: Int64 = 0
     /// The node left voluntarily, or an operator declared it dead.
     public var isOff = false

@@ -89,7 +89,8 @@ public struct MemberTable: Equatable, Sendable {
         return names.flatMap { name in name.rows.filter { ($0.goneAt ?? 0) > seen }.map(\.entry) }
     }
 
-    /// Whether the table lacks this process but has changes since the version for another live one with its node id.
+    /// Whether this process is missing from the table, while a live row with its node id but another data directory has
+    /// changed since the version `seen`.
     public func hasRival(of identity: PeerIdentity, since seen: UInt64) -> Bool {
         guard entry(of: identity.replica, incarnation: identity.incarnation) == nil else { return false }
         return changes(since: seen).joined().contains {
@@ -213,12 +214,13 @@ public struct MemberTable: Equatable, Sendable {
         end(replica, .expelled, cut: cut, isForced: isForced)
     }
 
-    /// Ends every live incarnation of the replica. One that has left may still be expelled, in case a member keeps
-    /// counting it, and an expel may still be forced.
+    /// Ends every live incarnation of the replica. An incarnation that has left may still be expelled, in case a member
+    /// keeps counting it, and an expel may still be changed into a forced one.
     private mutating func end(_ replica: Replica, _ status: MemberStatus, cut: Stamp, isForced: Bool) -> Bool {
         guard let latest = current(replica) else { return false }
         var changed = entries.filter { entry in
-            // A closed row is of an earlier user of the id, which may be a member under another one.
+            // Skip older closed rows: they belong to an earlier user of the replica id, which may now be a member under
+            // another id.
             guard entry.replica == replica, entry.node == latest.node, !entry.isClosed || entry == latest else {
                 return false
             }

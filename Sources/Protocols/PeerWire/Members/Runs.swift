@@ -26,14 +26,14 @@ public struct RunHistory: Equatable, Sendable {
     public var runs: [DirectoryRun] = []
     /// The latest fence of the last run in `runs`.
     public var fenceTick: UInt64 = 0
-    /// The id of the last run that has linked without calling its directory a copy; zero for none.
+    /// The id of the last run that has linked without reporting its directory as a copy; zero for none.
     public var linkedRun: UInt64 = 0
 
     public init(incarnation: UInt128) { self.incarnation = incarnation }
 
     public func isOf(_ incarnation: UInt128) -> Bool { Incarnation.isOfOneDirectory(self.incarnation, incarnation) }
 
-    /// The tick after which `others` do not continue the recorded runs; nil if they do.
+    /// The tick at which the runs `others` diverge from the recorded runs; nil if they continue the recorded runs.
     public func divergenceTick(from others: [DirectoryRun]) -> UInt64? {
         guard let oldest = runs.first, let first = others.first, others.last?.id != runs.last?.id else { return nil }
         guard let shared = others.lastIndex(where: { other in runs.contains { $0.id == other.id } }),
@@ -76,7 +76,8 @@ public struct RunStatement: Equatable, Sendable {
     public var standing: Standing
     /// The sender's run, after its predecessors. Never empty.
     public var runs: [DirectoryRun]
-    /// Only in a handshake. Except for the receiver's, each has only its last run.
+    /// The sender's records of other nodes' runs, sent only in a handshake. Each has only its last run, except the
+    /// receiver's.
     public var records: [RunHistory]
 
     public init(_ standing: Standing, runs: [DirectoryRun], records: [RunHistory] = []) {
@@ -103,11 +104,11 @@ public struct RunStatement: Equatable, Sendable {
 
 /// The part of a node's identity file that is about runs.
 public struct KeptRuns: Equatable, Sendable {
-    /// The directory may lack later writes of its node, until every member has answered.
+    /// The state of a directory that is a copy. It may lack later writes of its node, until every member has answered.
     public struct Copy: Equatable, Sendable {
-        /// The tick of the node's latest write before it began to collect the others; nil until that is known.
+        /// The tick of the node's latest write before it began to collect its missing writes; nil until that is known.
         public var latestWriteTick: UInt64?
-        /// As far as is known, no vote was cast under this directory's voter ids that its files do not show.
+        /// Whether the directory's files show every vote that was cast under its voter ids, as far as is known.
         public var hasAllVotes: Bool
 
         public init(hasAllVotes: Bool) { self.hasAllVotes = hasAllVotes }

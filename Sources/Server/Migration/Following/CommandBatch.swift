@@ -76,7 +76,8 @@ struct CommandBatch {
             guard let database = word(3).canonicalInteger.flatMap({ UInt16(exactly: $0) }),
                 let time = word(4).canonicalInteger
             else { throw .malformed }
-            // The low 20 bits of the time count. The outermost is that at which the followed server ran the command.
+            // KeyDB's low 20 bits are a counter, not time. The outermost time is used: at that time the followed server
+            // ran the command.
             replay = Replay(database: Int(database), unixMilliseconds: replay?.unixMilliseconds ?? time >> 20)
             var at = Int(ranges[first + 2].offset)
             let end = at + ranges[first + 2].count

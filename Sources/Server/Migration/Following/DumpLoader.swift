@@ -98,7 +98,7 @@ final class DumpLoader {
     /// The open and the queued groups together take about 24 MB. All groups fill at about the same time.
     private static let groupBytes = 32 << 10
     private static let queuedCountMax = Slots.partitionCount
-    /// More threads would wait for the one that reads.
+    /// More threads would only wait for the thread that reads the dump.
     private static let threadsMax = 8
     /// A smaller dump is stored before a thread would be of use.
     private static let bytesPerThreadMin = 64 << 10

@@ -26,7 +26,7 @@ enum FollowFailure: Error, CustomStringConvertible {
         }
     }
 
-    /// For the commands that resume a follower that has stopped.
+    /// The advice in error messages that tells the operator how to resume a follower that has stopped.
     static let remedy = "Remove the cause, then repeat REPLICAOF with FORCE, or a2 migrate with --force"
 
     static func linking<Value, Failure: Error>(_ body: () throws(Failure) -> Value) throws(FollowFailure) -> Value {
@@ -76,7 +76,8 @@ public enum Follower {
         if text.isEmpty || text.lowercased() == "no one" { return }
         awaitGate(host)
         guard host.node.cluster.source.report.order == nil else { return }
-        // A line left in a shared configuration must not make a live cluster read-only when a node joins.
+        // The option may be left over in a shared configuration, and must not make a live cluster read-only when a node
+        // joins.
         guard !host.node.cluster.holdings.isSpread, host.node.settings.copies == nil else {
             return host.warn(
                 "the option replicaof is ignored, because this node cannot see whether its spread cluster has keys. "
@@ -175,8 +176,9 @@ final class FollowRun: Sendable {
         )
     }
 
-    /// Once the stable cut has passed the order, every member rejects writes. Once it has passed that moment too, the
-    /// last accepted ones are here, so a full transfer removes them.
+    /// Waits until this node is the only writer. Once the stable cut has passed the order, every member rejects writes.
+    /// Once the cut has also passed the time of that first wait's end, their last writes are here, so a full transfer
+    /// removes them.
     func awaitMembers() {
         let client = host.client(replaysPrimary: false)
         for _ in 0..<2 {
@@ -232,7 +234,7 @@ final class FollowRun: Sendable {
     func goals(for ends: [StreamPosition?]) -> [Goal] {
         let shards = host.node.cluster.source.report.shards
         return ends.enumerated().map { index, end in
-            // The current round may have begun before now.
+            // Wait for two more rounds, because the current one may have begun before the latest writes.
             index < shards.count && shards[index].isScanning ? .scanRound(shards[index].offset + 2) : .stream(end)
         }
     }

@@ -68,7 +68,7 @@ struct NotificationProof {
         var expected = ["del", "expired"]
         for write in Self.writes {
             let replies = try send([["MULTI"], [write[0], key] + write.dropFirst(), ["DEL", key], ["EXEC"]])
-            // A server without the command has no key of its type.
+            // A server that lacks the command has no keys of that type, so their events need no proof.
             if replies[1].errorText?.hasPrefix("ERR unknown command") == true { continue }
             try requireSuccess(replies + (replies[3].elements ?? []))
             expected.append(write[0])

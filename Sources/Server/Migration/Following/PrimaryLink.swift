@@ -123,7 +123,7 @@ final class PrimaryLink {
                 if left == 0 { return 0 }
                 count = min(left, input.count, wanted)
                 end = .after(bytes: left - count)
-            // Nothing follows the mark before the first acknowledgement.
+            // The mark ends the input, because the primary sends nothing after it until the first acknowledgement.
             case .mark(let mark) where mark.withView({ $0 == input.view }):
                 input.consume(mark.count)
                 end = .after(bytes: 0)
@@ -146,7 +146,7 @@ final class PrimaryLink {
             guard run.isActive else { throw .cancelled }
             if acknowledges { keepAlive() } else { receive() }
             if let overflow {
-                // Growing steps, so that a huge command is parsed only a few times.
+                // Read back at least as much as `input` holds, so that a huge command is parsed only a few times.
                 let wanted = max(input.count, 1 << 20)
                 overflowStart += try FollowFailure.linking {
                     try overflow.read(at: overflowStart, into: &input, count: wanted)
@@ -173,7 +173,7 @@ final class PrimaryLink {
 
     func acknowledge() {
         lastAcknowledgementMilliseconds = SystemClock.monotonicMilliseconds
-        // A primary that does not read needs only the latest offset.
+        // Send nothing while output is pending: a primary that is not reading needs only the latest offset later.
         guard failure == nil, connection.bytesWaiting == 0 else { return }
         do { try send(.init(words: "REPLCONF", "ACK", "\(appliedOffset)")) } catch { failure = error }
     }

@@ -189,7 +189,7 @@ final class ShardFollower {
         try writer.requireMemory()
         var wholeCount = 0
         do { try apply(batch.entries.count, link, &wholeCount) } catch {
-            // The commands before the one that has failed were rolled back with it.
+            // The commands before the failed one were rolled back with it, so apply them again up to the last boundary.
             if case .stop = error, wholeCount > 0 { try apply(wholeCount, link, &wholeCount) }
             throw error
         }
@@ -268,7 +268,8 @@ final class ShardFollower {
         writer.client.database = min(target ?? 0, Limits.databasesMax - 1)
         if let replay = entry.replay { expireKeys(of: command, arguments, at: replay.unixMilliseconds) }
         guard let error = writer.client.call(command, arguments) else { return nil }
-        // An operator loads and deletes a library on each shard.
+        // An operator loads and deletes a library on each shard, so these errors are expected when shards share the
+        // libraries.
         let isRepeated = error.hasSuffix("already exists") || error.hasSuffix("Library not found")
         return writer.sharesLibraries && flags.contains(.managesFunctions) && isRepeated ? nil : error
     }
@@ -305,7 +306,8 @@ final class ShardFollower {
 
     private struct Outcome { var error: String? }
 
-    /// For a move of single databases. Nil for a command that its handler runs.
+    /// Filters a command when only some databases are migrated. Returns nil if the command's handler should run it, and
+    /// otherwise the outcome of skipping or refusing it.
     private func applyInPart(_ command: Command.Reference, _ arguments: Arguments, database: Int) -> Outcome? {
         func isMigrated(_ database: Int) -> Bool { run.order.databases.target(of: database) != nil }
         if command.pointee.flags.contains(.managesFunctions) {
@@ -328,7 +330,8 @@ final class ShardFollower {
             ? Outcome() : nil
     }
 
-    /// Nil for a command that its handler runs.
+    /// Applies a command of the stream such as SELECT or FLUSHALL. Returns nil if the command's handler should run it
+    /// instead.
     private func applyKeyless(_ arguments: Arguments, _ database: inout Int) -> Outcome? {
         let databases = writer.databases
         if arguments.isWord(0, "select") {

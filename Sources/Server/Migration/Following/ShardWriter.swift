@@ -13,14 +13,14 @@ import A2RDB
 
 final class ShardWriter {
     let client: DirectClient<HostLocking>
-    /// Those that the source fills, by their numbers here.
+    /// The databases that the source fills, by their numbers in this cluster.
     let databases: [Int]
     private let run: FollowRun
     private let node: Node
     private let positions: SourcePositions
     private let shard: SourceShard
     private let index: Int
-    /// By slot; nil if the shard has all.
+    /// For each hash slot, whether the shard owns it; nil if the shard has all slots.
     private let ownsSlot: [Bool]?
     /// Called while the writer waits, so that the source does not drop the link.
     var keepAlive: () throws(FollowFailure) -> Void = {}
@@ -62,7 +62,8 @@ final class ShardWriter {
 
     // MARK: Transactions
 
-    /// A running script holds its partitions for long, and waiting for one of them would block the others too.
+    /// Waits until this node may write and no long script runs. Such a script holds its partitions, and waiting for one
+    /// of them while holding the others would block those too.
     private func awaitTurn() throws(FollowFailure) {
         while true {
             guard run.isActive else { throw .cancelled }
@@ -80,7 +81,8 @@ final class ShardWriter {
         }
     }
 
-    /// Checked under the lock, because the holding that `awaitTurn` has read may be that of an earlier order.
+    /// The failure if the partition is still moving to this node; otherwise nil. It is checked under the lock, because
+    /// the holding that `awaitTurn` has read may be that of an earlier order.
     private static func move(of visit: PartitionVisit) -> FollowFailure? {
         visit.partition.pointee.phase.takesClients ? nil : .link("a partition is moving to this node")
     }
@@ -103,7 +105,8 @@ final class ShardWriter {
             throw error
         }
         positions.store(position, at: index, as: node.replica, client)
-        // After a crash the follower applies the rest of the stream again, so peers must have no more than its disk.
+        // After a crash the follower applies the rest of the stream again, so peers must not get these frames before
+        // they are on disk.
         let backlog = node.backlog
         backlog.log?.withhold(upTo: backlog.end + 1)
         client.commit()
@@ -159,8 +162,9 @@ final class ShardWriter {
 
     // MARK: Full transfers
 
-    /// Removes the shard's keys in every region. A source that has no keys at all is taken to have lost them. In a
-    /// move, the cluster's own clients refill it at once, so having few keys counts too. `keyCount` is nil after a flush.
+    /// Removes the shard's keys in every region before a full transfer. Stops instead if the source seems to have lost
+    /// its data: it has no keys, or in a migration, where clients refill it at once, far fewer than this node.
+    /// `keyCount` is the source's; nil after a flush.
     func beginTransfer(keyCount: Int?) throws(FollowFailure) {
         publish { $0.phase = .waiting }
         while !run.isOnlyWriter {
@@ -200,8 +204,9 @@ final class ShardWriter {
         }
     }
 
-    /// REPLICAOF could count only the keys of the partitions that this node had then. Once a position is stored, the
-    /// keys are those of an earlier transfer.
+    /// Cancels the order if this cluster has keys that the source's would replace. REPLICAOF could count only the
+    /// partitions that this node had then. Once a position is stored, the keys are those of an earlier transfer, and do
+    /// not count.
     private func withdrawOrderIfKeysExist() throws(FollowFailure) {
         client.begin()
         let keyCount = (0..<Slots.partitionCount).reduce(0) { sum, partition in
@@ -241,7 +246,8 @@ final class ShardWriter {
         }
     }
 
-    /// The order is checked under the lock, so no key is written after a client's first write to it.
+    /// Runs `body` under the partition's lock. The order is checked under that lock, so that the follower cannot
+    /// overwrite a client's write after the order has ended.
     private func write(in partition: Int, _ body: (PartitionVisit) -> Void) throws(FollowFailure) {
         let failure = client.visit(partition) { visit -> FollowFailure? in
             guard run.isActive else { return .cancelled }
@@ -306,7 +312,8 @@ final class ShardWriter {
         }
     }
 
-    /// Also call before the first of a series of keys, and after the last.
+    /// Announces the writes so far, checks the memory, and waits until the node may write. Also call it before the
+    /// first of a series of keys, and after the last.
     func pauseBetweenKeys() throws(FollowFailure) {
         bytesSinceCheck = 0
         run.host.announceWrites()

@@ -26,7 +26,7 @@ public final class SourceLogin: Sendable {
         path = settings.flag(.ephemeral) ? nil : "\(settings.text(.dataDir))/\(Self.fileName)"
     }
 
-    /// At startup. An option that the configuration sets keeps that value.
+    /// Restores the saved login at startup. An option that the configuration sets keeps its configured value.
     func restore() {
         guard let path, let order = host.node.cluster.source.report.order, let bytes = try? Files.read(path) else {
             return
@@ -49,7 +49,8 @@ public final class SourceLogin: Sendable {
         }
     }
 
-    /// Nil, or an order without such a login, removes the file.
+    /// Saves the login options that CONFIG SET has given. Removes the file if `order` is nil, or if there are no such
+    /// options.
     func save(for order: SourceOrder?) {
         guard let path else { return }
         saved.withLock { saved in

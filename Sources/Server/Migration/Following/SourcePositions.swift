@@ -17,7 +17,7 @@ struct StreamPosition: Sendable {
     var offset: Int64
     var database: Int
 
-    /// Far below the limit of the type, so that adding to it cannot overflow.
+    /// Nil for invalid input. The offset must be far below the limit of its type, so that adding to it cannot overflow.
     init?(replicationID: Substring, offset: Substring, database: Int = 0) {
         guard replicationID.utf8.count == 40, replicationID.allSatisfy(\.isHexDigit), let offset = Int64(offset),
             0..<1 << 62 ~= offset, 0..<1 << 31 ~= database
@@ -82,7 +82,8 @@ final class SourcePositions: Sendable {
         client.held(StoredSource.partition).storedSource.store(position: head + rows.joined())
     }
 
-    /// Includes the open transaction. The position's own partition changes with it, and has the writes of ACL commands.
+    /// The sum of the replica's latest stamps, including those of the open transaction. The partition that stores the
+    /// position is left out, because storing the position changes it, and so do ACL commands.
     private static func stampSum(of replica: Replica, _ client: DirectClient<HostLocking>) -> UInt64 {
         var sum: UInt64 = 0
         for index in 0..<Slots.partitionCount where index != StoredSource.partition {

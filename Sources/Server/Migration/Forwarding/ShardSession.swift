@@ -38,7 +38,7 @@ final class ShardSession {
         if let login = link.endpoint.authCommand { ask(login.map { Array($0.utf8) }, as: .required) }
         ask(.init(words: "CLIENT", "SETNAME", SourceLink.clientName), as: .optional)
         ask(.init(words: "CLIENT", "ID"), as: .identification)
-        // No client has this id.
+        // Tests whether the source allows CLIENT UNBLOCK. No client has the id 0, so the command has no effect.
         ask(.init(words: "CLIENT", "UNBLOCK", "0"), as: .unblocking)
     }
 

@@ -8,15 +8,16 @@ struct SourceCall {
     let piece: Int
     let isTransaction: Bool
     private(set) var commands: [[[UInt8]]] = []
-    /// The places of the primaries that run it.
+    /// The indexes of the primaries that run the call.
     private(set) var shards: [Int]
     /// The database that a transaction selects.
     private(set) var selectedDatabase: Int?
-    /// Of a blocking command; 0 for none.
+    /// The timeout of a blocking command; 0 for none.
     private(set) var timeoutMilliseconds: Int64 = 0
-    /// The argument with the timeout, and the text there for a tenth of a second.
+    /// The index of the timeout argument, and the text that makes that timeout a tenth of a second.
     private var shortWait: (index: Int, text: String)?
-    /// The arguments of a blocking XREAD that mean "after the last entry", each with that of its key.
+    /// For a blocking XREAD, the index of each id argument that means "after the last entry", with the index of its
+    /// key.
     private(set) var streamEnds: [(id: Int, key: Int)] = []
     /// The texts or hashes of its scripts.
     private var scriptArguments: [[UInt8]] = []
@@ -101,14 +102,14 @@ struct SourceCall {
         streamEnds = keys.map { (id: $0 + keys.count, key: $0) }.filter { arguments.isWord($0.id, "$") }
     }
 
-    /// For a source that refuses CLIENT UNBLOCK.
+    /// The commands with a short timeout instead of the client's, for a source that refuses CLIENT UNBLOCK.
     var commandsWithShortWait: [[[UInt8]]] {
         var commands = commands
         if let shortWait { commands[0][shortWait.index] = Array(shortWait.text.utf8) }
         return commands
     }
 
-    /// Nil for the name of a function, and for a hash that only the source knows.
+    /// The text of a script argument. Nil for the name of a function, and for a hash that only the source knows.
     static func scriptText(for argument: [UInt8], in batch: RemoteBatch) -> [UInt8]? {
         guard let hash = argument.withView({ ScriptHash(digits: $0) }) else {
             return argument.allSatisfy { $0 == UInt8(ascii: "_") || 48...57 ~= $0 || 97...122 ~= asciiLowercased($0) }
@@ -138,7 +139,7 @@ struct SourceCall {
         return false
     }
 
-    /// Takes one reply from each of its shards.
+    /// Builds the client's reply from `replies`, which has one reply from each shard of the call.
     func reply(from replies: [[UInt8]], mayWrite: Bool, _ random: inout SeededRandom) -> [UInt8] {
         if let scan { return replies[0].withView { Self.wrapCursor(in: $0, of: scan.shard, next: scan.next) } }
         if replies.count == 1 { return replies[0] }

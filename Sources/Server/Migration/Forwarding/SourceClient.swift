@@ -1,4 +1,5 @@
-/// Runs the rounds of one client at the source. A write that may have arrived is never sent again.
+/// Runs one client's forwarded commands at the source, a round at a time. A write that may have arrived is never sent
+/// again.
 import A2Base
 import A2Commands
 import A2NodeState
@@ -10,11 +11,12 @@ import A2Remote
 final class SourceClient {
     private enum Stage {
         case idle
-        /// Nothing of the round is at the source: the move holds it, or its sessions are not ready.
+        /// No command of the round has been sent: the migration holds clients, or the sessions are not ready.
         case waiting
         /// A blocking XREAD learns the ends of its streams, so that it misses no entry if it has to wait again elsewhere.
         case findingStreamEnds(SourceCall)
-        /// For each call and each of its shards, the places of its replies.
+        /// The round has been sent. `places` has, for each shard of a call, the positions of the call's replies on that
+        /// link.
         case sent([(call: SourceCall, places: [ClosedRange<Int>])])
     }
 
@@ -23,7 +25,7 @@ final class SourceClient {
     private let node: Node
     private let unblocker: Unblocker
     private var stage = Stage.idle
-    /// By the place of their primary.
+    /// The client's session with each shard, by the index of the shard's primary.
     private var sessions: [Int: ShardSession] = [:]
     private var usualShard = 0
     /// The session that has all watched keys; nil if the watch is lost.
@@ -194,7 +196,8 @@ final class SourceClient {
             for use in uses { node.cluster.source.workload.withLock { $0.add(use) } }
             guard batch.mayBlock else { continue }
             if own[0].canBeUnblocked { unblocker.connect(to: own[0].link.primary) }
-            // The source ends the first wait by itself, but it would grant the whole timeout again.
+            // The source itself times out the first wait. When the command is sent again, the source would grant the
+            // whole timeout again, so this node has to time it out.
             let endsAtSource = !exchange(&batch.hasWaited, with: true) && own[0].canBeUnblocked
             reports.append(.blocked(timeoutMilliseconds: endsAtSource ? 0 : call.timeoutMilliseconds))
         }
@@ -226,7 +229,8 @@ final class SourceClient {
         } else if unblocking?.isUnderWay == true {
             return false
         }
-        // The short wait would take a job that nobody can receive.
+        // The client has disconnected. Close its link, or the blocking command could still pop an element that would be
+        // lost.
         if unblocks, remote.address == nil, let session = sessions[usualShard], !session.canBeUnblocked {
             session.link.close(because: "its client has gone")
         }
@@ -271,7 +275,8 @@ final class SourceClient {
         if let obstacle { retry(batch, because: obstacle, now: now) }
     }
 
-    /// The command has taken nothing, and its client still waits.
+    /// Whether the reply only means that this node ended the wait early: nothing was popped, and the client still
+    /// waits.
     private func isWaitCutShort(_ reply: [UInt8], in session: ShardSession?) -> Bool {
         session?.canBeUnblocked == false
             ? reply.parsedReply?.isNull == true : reply.starts(with: "-UNBLOCKED client unblocked".utf8)
@@ -295,7 +300,7 @@ final class SourceClient {
         batch.fail(call.piece, with: .bytes(Array(reply.dropFirst().dropLast(2))))
     }
 
-    /// False while the replies are missing.
+    /// Reads the last ids of the streams of a blocking XREAD. Returns false while those replies have not arrived.
     private func takeStreamEnds(of call: SourceCall, _ batch: RemoteBatch) -> Bool {
         guard let link = sessions[call.shards[0]]?.link, link.failure == nil else { return true }
         if link.isAwaitingReplies { return false }

@@ -22,7 +22,8 @@ public final class SourceDestination: RemoteDestination {
         didSet { publishClientCount() }
     }
     private var publishedClientCount = 0
-    /// The ids of the clients with an event, and of those that wait for the next tick. 0 is the unblocker.
+    /// The ids of the clients with an event, and of those that wait for the next tick. The id 0 stands for the
+    /// `Unblocker`.
     private var due: [UInt64] = []
     private var ticking: Set<UInt64> = []
     /// A lower bound on the deadlines of the clients.
@@ -37,7 +38,7 @@ public final class SourceDestination: RemoteDestination {
         unblocker = Unblocker(on: node)
     }
 
-    /// The source runs no command of this loop.
+    /// Whether no command of this loop can still be running at the source.
     public var isDrained: Bool { !clients.values.contains(where: \.isAtSource) }
 
     public func takeHasNewStance() -> Bool { exchange(&hasNewStance, with: false) }

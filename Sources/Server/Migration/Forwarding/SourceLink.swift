@@ -12,7 +12,7 @@ final class SourceLink {
     private(set) var failure: String?
     private(set) var isEstablished = false
     private(set) var hasOverflowed = false
-    /// Both count commands since the link was opened.
+    /// The numbers of commands sent and answered since the link was opened.
     private(set) var sentCount = 0
     private(set) var answeredCount = 0
     private var transport: Transport?
@@ -33,7 +33,7 @@ final class SourceLink {
     }
 
     var isAwaitingReplies: Bool { failure == nil && answeredCount < sentCount }
-    /// The poller does not report its progress yet.
+    /// Whether the link is open but not registered with the poller yet, so that ticks have to advance it.
     var needsTicks: Bool { failure == nil && !isPolled }
 
     func close(because reason: String) {

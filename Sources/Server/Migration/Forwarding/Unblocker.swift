@@ -25,7 +25,8 @@ final class Unblocker {
 
     var needsTicks: Bool { links.contains(where: \.needsTicks) }
 
-    /// Call in advance, to keep a switch short.
+    /// Returns the link to `primary`, opening it if needed. Call in advance, so that clients are not held while it
+    /// connects.
     @discardableResult
     func connect(to primary: SourcePrimary) -> SourceLink {
         links.removeAll { $0.failure != nil }

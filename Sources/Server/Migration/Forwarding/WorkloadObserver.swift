@@ -8,7 +8,7 @@ public struct WorkloadObserver {
     /// The key that was last read as a whole. The removal of an element from it may take a job.
     private var rangeKey: [UInt8]?
 
-    /// By the text or hash of each script that has been seen without its calls.
+    /// The outlines of the scripts whose calls were not observed, by the script's text or hash.
     private var outlines: [[UInt8]: ScriptOutline] = [:]
 
     private static let watchedKeysMax = 64
@@ -108,7 +108,8 @@ extension ScriptReads {
     }
 }
 
-/// What the text of a script reveals. It errs on the side of a claim, and so does a script without a text.
+/// The accesses that the text of a script reveals. In doubt, and for a script without a text, a write counts as a
+/// claim.
 private struct ScriptOutline {
     private(set) var kind: WorkloadSummary.Kind?
     /// The keys that are quoted in its calls, or their beginnings.

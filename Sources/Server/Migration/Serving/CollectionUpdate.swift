@@ -33,7 +33,7 @@ struct CollectionUpdate {
     let changed: [[UInt8]]
     let commands: ReplicaCommands
 
-    /// False if no commands express the change.
+    /// Sends the changes since `outline`. Returns false if no commands can express them.
     func send(since outline: Outline) -> Bool {
         switch collection.type {
         case .set, .hash, .sortedSet: sendMembers()

@@ -92,7 +92,8 @@ final class KeyEncoder {
         collection.forEach { commands.expire($0.name.array, of: key.name, at: $0.deadlineMilliseconds) }
     }
 
-    /// False if the key has to be sent whole, which replaces anything that this has sent.
+    /// Sends the changed elements. Returns false if the key has to be sent whole, which replaces any elements already
+    /// sent.
     private func sendElements(_ names: [[UInt8]], _ key: WaitedKey, _ handle: KeyHandle) -> Bool {
         guard let outline = outlines[key],
             (outline.deadline ?? .max) > handle.nowMilliseconds + expiryMarginMilliseconds,

@@ -15,7 +15,7 @@ final class NodeFeed {
     private let client: DirectClient<HostLocking>
     private let crdt: KeyFeed
 
-    /// `changes` must get the node's writes already.
+    /// `changes` must already be subscribed to the node's writes.
     init(_ host: MigrationHost, changes: ChangeFeed, databases: DatabaseMap = .whole, tracksChanges: Bool)
         throws(ReplicaFailure)
     {
@@ -44,7 +44,7 @@ final class NodeFeed {
         try strong.forEachChanged(show)
     }
 
-    /// Shows the key again, whole, with the changes.
+    /// Marks the key as changed, so that `forEachChanged` shows it again as a whole.
     func repeatLater(_ key: WaitedKey) { if !strong.repeatLater(key) { crdt.changes.note(key) } }
 
     private func showChanged(_ fed: FedKey, _ show: (FedKey) -> Void) {
@@ -60,7 +60,7 @@ final class NodeFeed {
         }
     }
 
-    /// Whether it is a CRDT copy of a strong key, which a conversion makes or leaves for a while.
+    /// Whether the key is a CRDT copy of a strong key. Such copies exist for a while during and after a conversion.
     private func isHidden(_ key: WaitedKey) -> Bool {
         node.cluster.keyspaces.generation != 0
             && key.name.withView { node.cluster.keyspaces.map.keyspace(of: $0, database: key.database) } != nil

@@ -88,7 +88,8 @@ public final class ReplicaServer {
             let start = SystemClock.monotonicMilliseconds
             let hasSent = try sendChanges()
             try check()
-            // Large keys are read under their partition's lock, and may have changed again already.
+            // Pause four times as long as sending took if it included a large key: that is read under its partition's
+            // lock, and may have changed again already.
             let pause =
                 encoder.takeHasReadLargeKey() ? 4 * (SystemClock.monotonicMilliseconds - start) : hasSent ? 1 : 5
             MigrationHost.sleep(milliseconds: Int(min(pause, 5000)))

@@ -32,7 +32,7 @@ final class StrongKeyReader {
     private let map: KeyspaceMap
     private var generation: UInt64
     private var feeds: [Feed] = []
-    /// Nil if no change is wanted.
+    /// The connection that receives the invalidations of CLIENT TRACKING; nil if changes are not wanted.
     private var tracking: Connection?
     private var nextPingMilliseconds: Int64 = 0
     private var nextRenewalMilliseconds: Int64 = 0
@@ -56,7 +56,8 @@ final class StrongKeyReader {
         let (own, other) = try ReplicaFailure.wrapping { try Socket.pair() }
         host.adoptReader(other)
         let connection = Connection(socket: own, name: "reading strong keys")
-        // The prefixes of one client must not overlap, and those of two databases may.
+        // CLIENT TRACKING refuses overlapping prefixes, which keyspaces in different databases may have. Keep the
+        // shortest.
         let all = Set(map.keyspaces.map(\.definition.prefix))
         let shortest = all.filter { prefix in !all.contains { $0 != prefix && prefix.starts(with: $0) } }
         let prefixes: [[UInt8]] = shortest.flatMap { [Array("PREFIX".utf8), $0] }
@@ -68,7 +69,7 @@ final class StrongKeyReader {
 
     var hasChanges: Bool { feeds.contains(where: \.hasChanges) }
 
-    /// Shows the key again with the changes. Returns false unless it is strong.
+    /// Makes `forEachChanged` show the key again. Returns false if it is not a strong key.
     func repeatLater(_ key: WaitedKey) -> Bool {
         let keyspace = key.name.withView { map.keyspace(of: $0, database: key.database) }
         return feeds.first { $0.keyspace === keyspace }?.repeatedNames.append(key.name) != nil
@@ -77,7 +78,7 @@ final class StrongKeyReader {
     /// Makes `forEachChanged` ask every keyspace.
     func expectChanges() { for feed in feeds { feed.hasChanges = true } }
 
-    /// Call often.
+    /// Keeps the feeds alive, and throws if a strong keyspace was created or dropped. Call often.
     func check() throws(ReplicaFailure) {
         if host.node.cluster.keyspaces.generation != generation {
             let contents = host.node.cluster.keyspaces.contents
@@ -129,7 +130,7 @@ final class StrongKeyReader {
         }
     }
 
-    /// Returns whether the feed is drained.
+    /// Reads one batch of the feed. Returns whether the feed is drained.
     private func read(_ feed: Feed, _ visit: Visitor) throws(ReplicaFailure) -> Bool {
         let batch = try ask(feed.request, of: feed)
         feed.request.sequence += 1

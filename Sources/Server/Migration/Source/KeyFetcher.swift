@@ -10,7 +10,8 @@ import A2RESPClient
 public final class KeyFetcher {
     public let connection: Connection
     private var selected = 0
-    /// Otherwise deadlines are computed from this machine's clock, and are not exact.
+    /// Whether the server has PEXPIRETIME. Without it, deadlines are computed from this machine's clock, and are not
+    /// exact.
     public let hasExpireTime: Bool
 
     public struct Dump: Equatable {

@@ -23,7 +23,7 @@ extension Endpoint {
 }
 
 extension Connection {
-    /// False too if the server refuses INFO.
+    /// Whether the server's INFO contains one of these lines. False too if the server refuses INFO.
     public func reportsAny(of lines: [String], timeoutMilliseconds: Int) throws(ClientError) -> Bool {
         let text = try call("INFO", timeoutMilliseconds: timeoutMilliseconds).text ?? ""
         return text.split(whereSeparator: \.isNewline).contains { lines.contains(String($0)) }

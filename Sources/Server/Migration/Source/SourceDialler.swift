@@ -9,7 +9,7 @@ import A2RESPClient
 struct SourceDialler: Sendable {
     let node: Node
     let order: SourceOrder
-    /// Ends every wait of its connections.
+    /// Returning true aborts every wait of the dialler's connections.
     let isGivenUp: @Sendable () -> Bool
 
     static let clientName = "a2-move"
@@ -55,7 +55,8 @@ struct SourceDialler: Sendable {
         throw failure
     }
 
-    /// During a move, in which every node knows the former shards.
+    /// The source's shards now. If the named server of a Redis Cluster fails, this asks the primaries known from
+    /// earlier.
     func currentShards() throws(FollowFailure) -> [SourceShard] {
         let known = node.cluster.source.report.progress.primaries
         return try shards(or: known.count > 1 ? known.map { Endpoint(host: $0.host, port: $0.port) } : [])

@@ -64,7 +64,7 @@ struct IndexDefinition: Equatable {
         words += flags
     }
 
-    /// Why a2 would refuse it.
+    /// The reason why a2 would refuse this definition; nil if it would accept it.
     var objection: String? {
         do { _ = try Schema(words: words) } catch { return error.text }
         return nil
@@ -82,7 +82,7 @@ extension ReplyValue {
 
 public struct SourceIndexes {
     private(set) var definitions: [IndexDefinition] = []
-    /// The memory that they take at the source.
+    /// The memory that the indexes use at the source.
     public private(set) var bytes = 0
     /// The server has the search module, and the move includes its database.
     private(set) var isSearchable = false

@@ -70,7 +70,7 @@ public struct SourceServer {
         }
     }
 
-    /// Whether databases that stay there have keys or clients.
+    /// Whether any database outside `databases`, which stays on this server, has keys or clients.
     func isShared(beside databases: DatabaseMap) throws(ClientError) -> Bool {
         if databases.isWhole { return false }
         let filled = try KeyFetcher(connection).keyCounts().map(\.database)
@@ -84,7 +84,7 @@ public struct SourceServer {
             "the client \(client.address) uses database \(client.database) of \(connection.endpoint) directly")
     }
 
-    /// Those that a failover could promote, and the peer of an active replica.
+    /// The server's replicas, which a failover could promote. For an active replica, this includes its peer.
     public func replicas() throws(ClientError) -> [Endpoint] {
         try info("replication").sections.flatMap(\.fields).filter { $0.name.hasPrefix("slave") }.compactMap { field in
             let parts = InfoText.parts(of: field.value)
@@ -108,7 +108,7 @@ public struct SourceServer {
         return try connection.call("CONFIG", "GET", Self.readOnly)[Self.readOnly]?.text == "yes"
     }
 
-    /// False if the server refuses CONFIG.
+    /// Makes the server reject writes. Returns false if it refuses CONFIG.
     func close() throws(ClientError) -> Bool {
         if try isActiveReplica() { return try !connection.call("CONFIG", "SET", Self.readOnly, "yes").isError }
         guard let demand = try setting(Self.demand), let lag = try setting(Self.lag) else { return false }
@@ -117,7 +117,7 @@ public struct SourceServer {
         return lag > 0 ? true : try set(Self.lag, to: 10)
     }
 
-    /// False if the server refuses that too.
+    /// The fallback for `close`: pauses writes with CLIENT PAUSE. Returns false if the server refuses that too.
     func pauseWrites() throws(ClientError) -> Bool {
         try !connection.call("CLIENT", "PAUSE", "\(Self.lastingPauseMilliseconds)", "WRITE").isError
     }

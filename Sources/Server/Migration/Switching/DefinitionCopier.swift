@@ -58,7 +58,8 @@ final class DefinitionCopier {
         client = host.client(replaysPrimary: false)
     }
 
-    /// While the cluster forwards. A failure is tried again.
+    /// Copies the definitions if they have changed. Call while the cluster forwards; a later call retries after a
+    /// failure.
     func follow(_ names: SearchNames, _ dialler: SourceDialler) {
         guard SystemClock.monotonicMilliseconds >= dueMilliseconds, host.isWritable,
             names.state.withLock({ $0.hasChanged })

@@ -199,7 +199,8 @@ final class MigrationDriver {
         return run
     }
 
-    /// The source's setting may have changed since the follower began. Its copy then lacks writes, so it stops.
+    /// Stops the follower if the source no longer sends the keyspace notifications that it relies on, because the copy
+    /// then lacks writes.
     private func requireNotifications() throws(FollowFailure) {
         let run = try followingRun()
         for (shard, progress) in zip(source.shards, node.cluster.source.report.shards) where progress.isScanning {
@@ -219,11 +220,12 @@ final class MigrationDriver {
         return nil
     }
 
-    /// From here on, no restart of the source may start a full transfer, which would delete the copy.
+    /// Stops following the source, so that a restart of the source cannot start a full transfer, which would delete the
+    /// copy.
     private func finishStream() throws {
         let run = try followingRun()
         run.cancel()
-        // Waits for a batch that has begun.
+        // An empty transaction waits until the follower has finished the batch that it is applying.
         record.client.begin()
         record.client.commit()
         guard plan.reachedGoals.map(run.hasReached) == true else { throw FollowFailure.stop(Self.brokenLink) }
@@ -245,7 +247,7 @@ final class MigrationDriver {
     private func copyBack() throws {
         _ = try source.positions()
         try source.requireNoClient()
-        // Its configuration file stays as it is, so a restart during the copy closes it again.
+        // Open the source without rewriting its configuration file, so that a restart during the copy closes it again.
         for server in source.primaries { try server.open() }
         let acceptsLosses = node.cluster.source.acceptsLosses.withLock { $0 }
         plan.copier = try ReturnCopier(host, databases: order.databases, source: source, acceptsLosses: acceptsLosses)
@@ -255,7 +257,8 @@ final class MigrationDriver {
         }
     }
 
-    /// A loss is refused before any client is held.
+    /// Copies the latest changes back, and returns the reason to wait, if any. Throws for a loss that the operator has
+    /// not accepted, before any client is held.
     private func copyChanges() throws -> String? {
         try requireNoCancel()
         try plan.copier?.copyChanges()

@@ -51,7 +51,8 @@ final class MigrationKeyspaces {
                 $0.definition.map { state.wantedKeyspaces.contains(where: $0.isRepeated) } == false
             }
             migration?.formerKeyspaces = (state.formerKeyspaces + found.compactMap(\.definition) + declared).outermost
-            // A keyspace may have taken keys of the copy, which only a full transfer brings back.
+            // A keyspace may have adopted keys of the copy. Clear the stream position, because only a full transfer
+            // brings them back.
             if !live.isEmpty { visit.storedSource.store(position: "") }
             released = found.filter(\.holdsKeys)
             for entry in live where !released.contains(entry) {
@@ -105,7 +106,7 @@ final class MigrationKeyspaces {
         if let failure = replies.texts.withLock({ $0.first }) { throw FollowFailure.stop(failure) }
     }
 
-    /// Nil once all these have their keys.
+    /// The reason to keep waiting; nil once all `wanted` keyspaces have their keys.
     func obstacle(to wanted: [KeyspaceDefinition]) throws -> String? {
         try check()
         return missing(of: wanted).first.map { "keyspace \($0.name) has not adopted its keys in time" }
@@ -116,7 +117,8 @@ final class MigrationKeyspaces {
         return wanted.filter { definition in !open.contains { $0.covers(definition) } }
     }
 
-    /// After a cancellation. On spread data the first attempts fail, because this node is giving partitions back.
+    /// Recreates the former keyspaces after a cancelled migration. It retries, because on spread data the first
+    /// attempts fail while this node gives partitions back.
     func restore(_ former: [KeyspaceDefinition]) {
         if former.isEmpty { return }
         let end = SystemClock.monotonicMilliseconds + Self.restorationMillisecondsMax

@@ -23,7 +23,7 @@ final class MigrationMember {
     private var nextSubscriptionMilliseconds: Int64 = 0
     private var pingMilliseconds: Int64 = 0
     private var stored = MigrationVote()
-    /// For the next vote.
+    /// The pledge that this node is preparing for its next vote, and the migration step that it belongs to.
     private var pledge: (step: UInt64, pledge: Pledge)?
 
     private static let retryMilliseconds = 200
@@ -92,7 +92,8 @@ final class MigrationMember {
 
     // MARK: Messages
 
-    /// The replication stream would not do: it stalls during a full transfer, and has no messages in a Redis Cluster.
+    /// Keeps a Pub/Sub subscription to the source. The replication stream cannot replace it: that stalls during a full
+    /// transfer, and has no messages in a Redis Cluster.
     private func subscribe(to primaries: [SourcePrimary]) {
         let now = SystemClock.monotonicMilliseconds
         guard now >= nextSubscriptionMilliseconds else { return }
@@ -122,7 +123,8 @@ final class MigrationMember {
         node.cluster.source.update(order) { $0.progress.linkError = isSilent ? "it does not answer" : "" }
     }
 
-    /// Nil for the talk of the source's Sentinels, and for the events of keys that the source does not serve for us.
+    /// The channel on which a message of the source is published here. Nil for Sentinel channels, and for keyspace
+    /// notifications of databases that are not forwarded to the source.
     private func localChannel(for channel: [UInt8]) -> [UInt8]? {
         if channel.starts(with: "__sentinel__:".utf8) { return nil }
         guard let start = ["__keyspace@", "__keyevent@"].first(where: { channel.starts(with: $0.utf8) }) else {
@@ -184,7 +186,7 @@ final class MigrationMember {
             let copied = node.cluster.keyspaces.contents.adopting.filter { progress.copiedKeyspaces.contains($0.id) }
             return migration.keyspaces.allSatisfy { wanted in copied.contains { $0.definition.covers(wanted) } }
         case .closed:
-            // The reply follows the last message that a member has published there.
+            // The reply to PING arrives after the last message that a member has published at the source.
             _ = try? subscription?.call("PING", timeoutMilliseconds: 1000)
             deliverMessages()
             return true

@@ -24,7 +24,7 @@ final class ReturnCopier {
     private let keys: NodeFeed
     /// Each primary's count of evicted keys, since it was emptied.
     private var evictionCounts: [Int64?] = []
-    /// A kind is missing while the source has its own.
+    /// The definitions last sent to the source, by kind. A kind has no entry until it has been sent.
     private var sentRecords: [SystemDefinition: [SystemDefinition.Entry]] = [:]
     private var unflushedBytes = 0
     private var keyCount = 0
@@ -150,7 +150,8 @@ final class ReturnCopier {
         } while keys.strong.hasChanges
     }
 
-    /// Nil once no group has gaps, or they have stopped closing. One node delivers all entries meanwhile, the gaps first.
+    /// The reason to wait for consumers to read the entries in their groups' gaps; nil once no group has gaps, or they
+    /// have stopped closing. One node delivers all entries meanwhile, the gaps first.
     func obstacleOfGaps() -> String? {
         let count = gapEntryCounts.values.reduce(0, +)
         let now = SystemClock.monotonicMilliseconds

@@ -64,7 +64,7 @@ final class SourceControl {
         return isComplete ? nil : "the source is behind its active replica"
     }
 
-    /// `isForced`: a source that stays open is no reason to fail.
+    /// Closes the source to writes. With `isForced`, a source that stays open is no reason to fail.
     func close(isForced: Bool) throws {
         if isShared {
             if !isForced { try requireNoClient() }

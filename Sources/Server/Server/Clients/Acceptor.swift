@@ -164,7 +164,7 @@ struct Acceptor {
         return nil
     }
 
-    /// Only the ports for RESP have one.
+    /// Whether clients of this port may get a `ReservedPlace`. The HTTP, gRPC and Sentinel ports have none.
     private func hasReserve(_ descriptor: Int32, _ limits: ConnectionLimits) -> Bool {
         let port = Int(Socket.localPort(descriptor))
         return port <= 0 || ![limits.httpPort, limits.grpcPort, limits.sentinelPort].contains(port)

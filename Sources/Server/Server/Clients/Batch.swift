@@ -18,7 +18,7 @@ struct Batch: ~Copyable {
         var argumentCount: Int
         var end: Int
         var hash: UInt64
-        /// Negative unless this is a plain single-key command.
+        /// The partition of the command's key; negative unless this is a plain single-key command.
         var partition: Int
     }
 
@@ -242,7 +242,8 @@ struct Batch: ~Copyable {
         return true
     }
 
-    /// Lets the rest of the batch share a quorum's catch-up.
+    /// Passes the partitions of the remaining commands to the `QuorumClient`, so that one catch-up serves the whole
+    /// batch.
     @inline(never)
     private borrowing func announce(
         _ rest: Range<Int>, _ connection: UnsafeMutablePointer<ClientConnection>, _ loop: EventLoop
@@ -260,7 +261,7 @@ struct Batch: ~Copyable {
         }
     }
 
-    /// Lets the rest of the batch share a wait for the tier.
+    /// Adds the keys of the remaining commands to the request to the tier, so that the batch waits for it only once.
     @inline(never)
     private borrowing func addColdKeys(
         of rest: Range<Int>, _ connection: UnsafeMutablePointer<ClientConnection>, _ loop: EventLoop
@@ -277,7 +278,8 @@ struct Batch: ~Copyable {
         let session = connection.session
         let reply = connection.reply
         let unmeasuredBytesMax = loop.node.statistics.commandLog.unmeasuredBytesMax.load(ordering: .relaxed)
-        // Only the measured path never bypasses the slow one, which limits a client with a `ReservedPlace`.
+        // A client with a `ReservedPlace` is measured too: that forces the slow path, which limits what such a client
+        // may run.
         let isMeasured =
             connection.pointee.query.count + connection.pointee.blocks.bytes > unmeasuredBytesMax
             || connection.pointee.reservedPlace != nil

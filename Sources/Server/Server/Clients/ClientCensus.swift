@@ -39,7 +39,8 @@ struct ClientCensus {
                 bytes += connection.pointee.memoryBytes
                 if let wait = waits.wait(of: connection) { oldestWait = wait.merged(with: oldestWait) }
                 if connection.pointee.unreadSinceMilliseconds != 0 { noteStuck(connection) }
-                // A connection that is not leaked is usually closed at once, or is as old as its application.
+                // Leaked connections show as young ones: an ordinary connection is closed at once, or is as old as its
+                // application.
                 let isYoung = 2000..<60_000 ~= now - connection.pointee.createdMilliseconds
                 if isCrowded || isYoung && now - growthMilliseconds < 60_000 {
                     origins.add(ClientOrigin(connection.session.pointee))

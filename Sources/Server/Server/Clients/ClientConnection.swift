@@ -13,7 +13,7 @@ import Synchronization
 struct ClientConnection: ~Copyable {
     /// `noSocket` for a `SocketlessClient`.
     let descriptor: Int32
-    /// In the loop's `ConnectionTable`; negative until it is there.
+    /// The index in the loop's `ConnectionTable`; negative until the connection is inserted.
     var slot = -1
     var tls: TLSStream?
     /// Nil for RESP, which `Batch` parses in place and whose replies need no translation.
@@ -29,7 +29,7 @@ struct ClientConnection: ~Copyable {
     let address: String
     let localAddress: String
     let createdMilliseconds: Int64
-    /// Both keep their addresses while a command that points at them runs.
+    /// `session` and `reply` are allocated separately, so that their addresses are stable while a command runs.
     let session: UnsafeMutablePointer<Session>
     let reply: UnsafeMutablePointer<ReplyWriter>
     /// The bytes for the socket. With RESP this is `reply` itself.
@@ -67,10 +67,11 @@ struct ClientConnection: ~Copyable {
     /// Since when its socket has taken none of the pending output; 0 otherwise.
     var unreadSinceMilliseconds: Int64 = 0
     private(set) var suspension: Suspension?
-    /// Both follow from `suspension`, and are stored because reading that counts references.
+    /// `isSuspended` and `waitTraits` are derived from `suspension`. They are cached, because reading it retains and
+    /// releases.
     private(set) var isSuspended = false
     private(set) var waitTraits = Suspension.Traits()
-    /// Among the deadlines of the `Scheduler`.
+    /// The connection's index in the `Scheduler`'s heap of deadlines; nil without a deadline.
     var deadlinePosition: Int?
     /// Under CLIENT REPLY, the start of a waiting command's unwanted reply. The output is truncated to this mark.
     var unwantedReplies: ReplyWriter.Mark?
@@ -83,14 +84,14 @@ struct ClientConnection: ~Copyable {
     var subscriptions = Subscriptions()
     /// Push messages that arrived while a reply was incomplete or waiting for the disk.
     var deferredPushes: [UInt8] = []
-    /// In the loop's list of those with messages to send.
+    /// The connection is in the `Scheduler`'s list of those with push messages to send.
     var hasPushes = false
 
     /// The socket may have more than was read.
     var mayHaveInput = false
     /// The connection waits in the loop's `UploadQueue`, and is not read meanwhile.
     var awaitsMemory = false
-    /// In one of the loop's lists for this turn.
+    /// The connection is in the `Scheduler`'s list `ready`, or for `isScheduled` in its list `scheduled`.
     var isReady = false
     /// The client has sent some command that depends on the keys.
     var hasUsedData = false
@@ -109,7 +110,7 @@ struct ClientConnection: ~Copyable {
     var isBackpressured = false
     /// The connection became ready to run while its replies were awaiting sync.
     var runsOnceSent = false
-    /// Since when the next command, a large write, has waited for its grant.
+    /// Since when the next command, a large write, has waited for its `MemoryGrant`.
     var lacksMemorySinceMilliseconds: Int64?
     /// Close once everything has been sent; nothing more is executed.
     var closesAfterReply = false

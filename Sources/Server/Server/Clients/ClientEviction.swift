@@ -10,7 +10,7 @@ import A2RESP
 import Synchronization
 
 struct ClientEviction {
-    /// By slot.
+    /// The bytes charged to each client, by slot.
     private var charges: [Int] = []
     private var totalBytes = 0
     private let shared: ProcessState

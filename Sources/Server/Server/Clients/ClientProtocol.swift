@@ -61,7 +61,7 @@ extension EventLoop {
         case .commands(let clientProtocol):
             executeDecoded(clientProtocol, connection)
             clientProtocol.endRun()
-            // The replies of a call leave through another connection.
+            // A client without a socket, such as a gRPC call, never reaches a send, so its wait is recorded here.
             if !connection.pointee.hasSocket, !connection.pointee.isSuspended {
                 scheduler.waits.noteReplies(to: connection)
             }

@@ -27,7 +27,7 @@ extension ClientSockets {
         return true
     }
 
-    /// A waiting client's input stays in the socket, as backpressure.
+    /// Whether the client's input is left unread in the socket for now, as backpressure on a client that waits.
     @inline(__always)
     private func leavesInput(of connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         connection.pointee.isAwaitingSync || connection.pointee.isPostponed

@@ -72,7 +72,7 @@ extension ClientSockets {
                 return false
             }
             if RequestMemory(node, countedBytes: connection.pointee.countedBytes).admits(demand) {
-                // Otherwise each loop could take the same spare memory.
+                // Count a large reply before it is allocated, or every loop could take the same spare memory.
                 if demand.ownBytes > MemoryGrant.ungrantedBytesMax {
                     connection.pointee.countMemory(on: node, expectedBytes: demand.ownBytes)
                 }
@@ -83,7 +83,7 @@ extension ClientSockets {
         }
     }
 
-    /// Appends a reply that another thread has built; nil where it has overflowed there.
+    /// Appends a reply that another thread has built. `bytes` is nil if the reply overflowed on that thread.
     func deliver(reply bytes: [UInt8]?, to connection: UnsafeMutablePointer<ClientConnection>) {
         if let bytes { return bytes.withView { connection.reply.pointee.append(encoded: $0) } }
         connection.reply.pointee.markOverflowed()

@@ -77,7 +77,8 @@ extension ClientSockets {
     func readsAwaitDisk(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         // On a full disk there are no local writes, and readers must not wait for peers' frames to become durable.
         guard syncsBeforeReply, node.diskGate == nil else { return false }
-        // A probe has to learn that the disk hangs.
+        // While the disk is slow or stuck, a client that has used no keys does not wait, so that a health probe gets
+        // its answer.
         return connection.pointee.hasUsedData
             || !node.persistence.withLock { $0.diskIsSlow }
                 && node.cluster.withLock { $0.stall != .stuckDisk }
@@ -90,7 +91,8 @@ extension ClientSockets {
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         let end = node.backlog.end
         if !syncsBeforeReply {
-            // Only some replies wait under this policy, and the loop's other clients must not wait with them.
+            // Without `fsync always` only some replies wait. The log thread syncs, so that the loop's other clients are
+            // not delayed.
             if node.diskGate == nil { shared.log?.mailbox.post(.sync) }
         } else if let pump, pump.isDiskQuick.load(ordering: .relaxed), node.diskGate == nil {
             counters.isAtDisk.store(true, ordering: .relaxed)
@@ -189,7 +191,7 @@ extension ClientSockets {
         checkPushes(connection)
     }
 
-    /// Call when the reply that delayed them is complete or sent.
+    /// Sends the deferred push messages. Call when the reply that delayed them is complete or sent.
     func sendDeferredPushes(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard !connection.pointee.deferredPushes.isEmpty, !connection.pointee.defersPushes else { return }
         let bytes = exchange(&connection.pointee.deferredPushes, with: [])

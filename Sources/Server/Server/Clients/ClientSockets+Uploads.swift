@@ -1,7 +1,7 @@
-/// Large requests while the clients together are short of memory: the node stops reading them, except for one at a time.
+/// Throttles large requests while client memory is short: the loop stops reading them, except for one client at a time.
 ///
-/// Without that one, all could be half received and none could end. A client is closed only if it stalls in the middle of
-/// a request while others wait for its memory.
+/// Without that exception, all requests could be half received and none could complete. A client is closed only if it
+/// stalls in the middle of a request while others wait for its memory.
 import A2Base
 import A2NodeState
 import A2Options
@@ -13,7 +13,7 @@ struct UploadQueue {
         let sinceMilliseconds: Int64
     }
 
-    /// Oldest first.
+    /// The clients whose requests wait for memory, oldest first.
     fileprivate var waiting: [ClientAddress] = []
     /// The client that is read although memory is short.
     fileprivate var admitted: Admitted?
@@ -44,7 +44,7 @@ extension ClientSockets {
         return true
     }
 
-    /// A suspended client is read again when it resumes.
+    /// Whether the client is suspended. It need not queue for memory, because it is read again when it resumes.
     private func isHeld(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         connection.pointee.isSuspended && !connection.pointee.isBackpressured
     }
@@ -89,7 +89,8 @@ extension ClientSockets {
             && !connection.pointee.isBackpressured && !connection.pointee.isReady
     }
 
-    /// Such a client sends very slowly, or does not read the replies for which its request has to wait.
+    /// Whether the admitted client is taking too long: it sends very slowly, or does not read the replies that its
+    /// request waits for.
     private func isOverdue(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         guard let admitted = uploads.admitted, admitted.client == connection.session.pointee.place else { return false }
         return steadyMilliseconds - admitted.sinceMilliseconds > Self.admittedMillisecondsMax && !hasHadTurn(connection)

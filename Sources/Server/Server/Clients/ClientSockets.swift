@@ -34,7 +34,7 @@ final class ClientSockets {
     /// The members of `logins` that have requests, or a step of their TLS handshake.
     var strangers = StrangerQueue<ClientAddress>()
     var logins: LoginPool
-    /// Those with a `ReservedPlace`. The tick removes the others.
+    /// The clients with a `ReservedPlace`. The tick removes those that no longer have one.
     var reservedClients: [ClientAddress] = []
     /// Clients whose protocol has timeouts of its own. Closed ones are removed at the next tick.
     private var timedClients: [ClientAddress] = []

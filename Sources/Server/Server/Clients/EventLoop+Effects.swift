@@ -27,7 +27,8 @@ extension EventLoop {
         let command = found.map { CommandTable.shared.resolve($0, arguments) }
         let flags = command?.pointee.flags ?? []
         guard sockets.admits(command, arguments, connection) else { return true }
-        // A listener gets the events of its own command after the reply, and before the next reply.
+        // Deliver pending events first, so that a subscriber gets those of its previous command before this command's
+        // reply.
         let listens = flags.contains(.subscribes) || session.pointee.isSubscribed || session.pointee.tracking != nil
         if listens { deliverClientEvents(during: connection) }
         if flags.contains(.noAuth), command?.pointee.hasPassword(in: arguments) == true {
@@ -131,7 +132,8 @@ extension EventLoop {
         return true
     }
 
-    /// A command that is repeated has been accepted before, so it keeps waiting where a new one gets BUSY.
+    /// Decides where a command runs. One that `isRepeated` was accepted before, so it keeps waiting where a new one
+    /// gets BUSY.
     func route(
         _ command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>,
         isRepeated: Bool = false
@@ -167,7 +169,8 @@ extension EventLoop {
         return admitLargeWrite(bytes: arguments.totalBytes, connection, mayWait: !isRepeated) ?? route
     }
 
-    /// Nil if the write may run. Other large requests hold their memory only for a moment, so it waits for them.
+    /// Returns nil if the write may run, else a wait or a rejection. Waiting is worthwhile, because other large
+    /// requests hold their memory only for a moment.
     private func admitLargeWrite(bytes: Int, _ connection: UnsafeMutablePointer<ClientConnection>, mayWait: Bool)
         -> Route?
     {
@@ -238,8 +241,8 @@ extension EventLoop {
         scheduler.suspend(connection, for: .walk(walk, Transaction(keeping: command, arguments)))
     }
 
-    /// Whether a conversion may have moved keys past a command that reads both kinds, so that its reply could lack them.
-    /// For the parts of a command on spread data, the client's own node decides that.
+    /// Whether a conversion since the command was routed may have moved keys between CRDT and strong, so that a listing
+    /// of keys could lack them. For the parts of a command on spread data, the client's own node decides that.
     func isOvertaken(_ command: Command.Reference, _ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         command.pointee.listsKeys && node.cluster.keyspaces.hasConverted(since: connection.pointee.routedGeneration)
             && connection.pointee.hosted == nil && connection.pointee.unwantedReplies == nil
@@ -298,7 +301,7 @@ extension EventLoop {
                 bytes: connection.pointee.unsentBytes - before, command, arguments, connection.session.pointee,
                 nowMilliseconds: executor.context.pointee.nowMilliseconds)
         }
-        // Everything that it wrote, in earlier turns too, or read must be durable before its reply.
+        // The scan's reply waits until all that the scan wrote, in earlier turns too, or read is durable.
         if kept.hasWrites || sockets.readsAwaitDisk(connection) {
             connection.pointee.replyPosition = node.backlog.end
         }

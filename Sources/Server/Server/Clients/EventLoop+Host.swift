@@ -140,7 +140,7 @@ extension EventLoop {
     /// Executes and answers everything that has arrived, then closes the connections.
     private func drain() {
         scheduler.isStopping = true
-        // The origins send their blocked commands elsewhere.
+        // Cancel the blocked commands of hosted clients, so that the nodes that forwarded them send them elsewhere.
         for client in routing.hosted.all where client.isBlocked { cancelHosted(client, .stopping) }
         for case let connection? in connections.slots {
             retryWaitForTokens(connection)

@@ -44,7 +44,7 @@ extension EventLoop {
         if index == 0, executor.refreshLibraries(steadyMilliseconds: now) { shared.scripts.askToExamineLibraries() }
         executor.announceFlush()
         giveBackUnreached()
-        // Strong writes evict nothing themselves.
+        // This check evicts keys if needed, because writes to strong keys trigger no eviction themselves.
         if index == 0, node.cluster.keyspaces.isInUse, takesWrites { _ = executor.isOutOfMemory() }
         if index == 0 { sockets.warnings.checkMemory(of: node) }
     }

@@ -7,7 +7,7 @@ import A2NodeState
 
 /// A connection's reads from the tier.
 struct ColdReads {
-    /// Collects the keys of a pipeline from the command that has to wait until the end of the run.
+    /// The keys to fetch: those of the command that has to wait, and of the commands that follow it in the batch.
     var wanted: ColdRequest?
     var fetch: ColdFetch? { didSet { bytes = fetch?.request.bytes ?? 0 } }
     private(set) var bytes = 0
@@ -44,7 +44,7 @@ extension EventLoop {
         return true
     }
 
-    /// Lets a later command of the pipeline share the wait.
+    /// Adds the keys of a later command of the pipeline to the pending request, so that the client waits only once.
     func addColdKeys(
         of command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
     ) {

@@ -30,7 +30,8 @@ struct PeerWait {
 }
 
 extension EventLoop {
-    /// Polls, so that merging pays nothing for it, and less often the longer the writes take.
+    /// Checks whether the writes that A2.AWAIT waits for have arrived. Polling adds no cost to merging, and its
+    /// interval grows the longer the wait lasts.
     func poll(
         _ wait: VisibilityWait, untilMilliseconds until: Int64, _ connection: UnsafeMutablePointer<ClientConnection>
     ) {

@@ -44,7 +44,7 @@ final class EventLoop {
     var caches: ClientCaches
     /// The log or the tier cannot accept this turn's writes, or they are throttled.
     var holdsWrites = false
-    /// Writes are held for no other reason, so eviction goes on.
+    /// Memory pressure is the only reason for `holdsWrites`, so eviction continues.
     private var awaitsOnlyMemory = false
     let hasTier: Bool
     /// The end of the pause of `WriteThrottle` that this loop has seen.
@@ -56,7 +56,7 @@ final class EventLoop {
     /// The generation of the users when the loop last updated its sessions' permissions.
     var usersGeneration: UInt64 = 0
 
-    /// The longest time for which sockets are not polled.
+    /// The longest time for which sockets are not polled while replies wait for the disk; see `awaitEvents`.
     private static let disregardMillisecondsMax = 2
     static let mailboxToken = UInt64.max
 
@@ -351,7 +351,7 @@ final class EventLoop {
         }
     }
 
-    /// Sends the turn's replies first, because what the sockets take is not charged.
+    /// Sends the turn's replies before it evicts clients, because output that a socket has accepted no longer counts.
     func flushAndEvict() {
         let sending = scheduler.scheduled
         sockets.flushScheduled()

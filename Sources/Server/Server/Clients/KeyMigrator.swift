@@ -22,7 +22,8 @@ final class KeyMigrator: Sendable {
     private static let runningMax = 64
     private static let idleMax = 16
     private static let idleMillisecondsMax: Int64 = 10_000
-    /// The timeout is for silence. Sending gets a millisecond more for this many bytes.
+    /// The timeout of MIGRATE limits silence, not transfer time. It is extended by a millisecond per this many bytes
+    /// sent.
     private static let bytesPerMillisecond = 10_000
 
     var idleCount: Int { idle.withLock { $0.count } }
@@ -63,7 +64,8 @@ final class KeyMigrator: Sendable {
         func note(_ failure: String) { outcome.failure = outcome.failure ?? failure }
         do throws(ClientError) {
             let connection = try connect(request, settings)
-            // The deletion here would remove the only copy.
+            // Refuse a target that has this node's data, because MIGRATE's deletion of the local key would remove the
+            // only copy.
             if request.selection.last == String(database), request.round == 1,
                 try connection.reportsAny(of: ownLines, timeoutMilliseconds: request.timeoutMilliseconds)
             {

@@ -43,7 +43,7 @@ enum LoopMessage: Sendable {
     /// A link for forwarded commands, and the nodes with which such links may exist.
     case link(DirectLink)
     case peers(DirectPeers)
-    /// For the first loop, which keeps their catalog.
+    /// A request to change the strong keyspaces. It goes to the first loop, which keeps their catalog.
     case keyspaces(KeyspaceRequest, reply: @Sendable (String) -> Void)
     /// A move from Redis has changed its phase or its primaries.
     case migrationChanged

@@ -44,7 +44,8 @@ struct MonitorFeed {
         feed(command, arguments: arguments, connection: connection, calls: &calls)
     }
 
-    /// For a script that has run elsewhere. Its own line was sent when it left this node.
+    /// Sends the lines of the calls of a script that ran elsewhere. The script's own line was sent when it was
+    /// forwarded.
     func publish(scriptCalls: ScriptCalls) {
         if scriptCalls.isEmpty { return }
         let lines = scriptCalls.flatMap { monitorLine($0.words, $0.database, "lua") }

@@ -24,12 +24,14 @@ final class QuorumClient {
 
     private enum Stage {
         case idle
-        /// The loop is looking for the commands that follow this one.
+        /// A catch-up is about to be requested. The loop first adds the partitions of the following commands to
+        /// `upcoming`.
         case aboutToAsk(QuorumScope, upcoming: PartitionSet)
         case catchingUp(QuorumScope)
         /// The command is about to be routed again.
         case admitted(QuorumScope), refused
-        /// The command has begun, and is blocked or runs on another thread. Nil for a read that follows writes.
+        /// The command has begun, and is blocked or runs on another thread. The `Write` is nil for a read that follows
+        /// writes.
         case running(Write?)
         case replicating
     }
@@ -44,7 +46,7 @@ final class QuorumClient {
     /// The latest catch-up, and the `ClientConnection.commandCount` after the last command that it serves.
     private var caughtUp = QuorumOutcome(isReached: false)
     private var lastCommand = 0
-    /// The writes that have run, and for which the copies have not been asked yet.
+    /// The writes that have run, and whose acknowledgements have not been requested from the other holders yet.
     private var writes: [Write] = []
     /// The replies since the first of `writes`, which the client must not see yet.
     private(set) var reply: [UInt8] = []
@@ -91,7 +93,8 @@ final class QuorumClient {
         return admit(scope)
     }
 
-    /// The earlier replies must not wait for a command that may take long, or may leave for a strong keyspace.
+    /// Whether the command may run while the replies to earlier writes are kept back. It may not if it can take long,
+    /// or can be forwarded to a strong keyspace, because those replies would wait for it.
     private func mayFollowWrites(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
         let flags = command.pointee.flags
         if flags.contains(.walks) || command.pointee.reach == .migrate { return false }
@@ -196,7 +199,7 @@ final class QuorumClient {
 
     private func awaitCopies() {
         guard keepReplies() else { return connection.pointee.abort() }
-        // The tier reads the values of the next command meanwhile.
+        // The only other wait allowed here is for the tier, which reads the values of the next command meanwhile.
         assert(
             !connection.pointee.isSuspended || connection.pointee.coldReads.wanted != nil,
             "a client waits for its writes and for something else")

@@ -22,7 +22,7 @@ struct ReplyCollector: ~Copyable {
             unparsed.append(writer.buffer.view)
             writer.consume(writer.buffer.count) { _ in }
         } else {
-            // The bytes only change their buffer, and `replyBytesMax` bounds them.
+            // Lift the writer's memory limit: the bytes only move to another buffer, and `replyBytesMax` bounds them.
             let limit = writer.admits.take()
             unparsed.append(writer.takeAll())
             writer.admits = limit

@@ -31,7 +31,7 @@ struct Reservations {
         loop.isScriptOverdue = (scriptSinceMilliseconds ?? .max) <= overdueSinceMilliseconds
     }
 
-    /// Nil when the holder is done.
+    /// Records the holder's reservation. `partitions` is nil when the holder has released them.
     mutating func note(_ partitions: PartitionSet?, by holder: Holder, on node: Node, nowMilliseconds: Int64) {
         copiedKeys = node.scripts.copiedKeys.withLock { $0 }
         guard holder == .scriptThread else {

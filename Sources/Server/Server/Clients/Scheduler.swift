@@ -13,21 +13,21 @@ final class Scheduler {
     /// No scan in progress can advance, as while writes are held.
     var areWalksHeld = false
     var waits: WaitMeter
-    /// With input to execute, and with output to send, in this turn.
+    /// The connections with input to execute (`ready`), and with output to send (`scheduled`), in this turn.
     private(set) var ready: [Int] = []
     private(set) var scheduled: [Int] = []
-    /// With more input than one turn's share, and with more output.
+    /// The connections with more input (`unread`), or more output (`unsent`), than one turn's share.
     private var unread: [Int] = []
     private var unsent: [Int] = []
-    /// With requests that waited until the replies before them were sent.
+    /// The connections whose requests waited for the earlier replies to be sent, and may now run.
     private var drained: [Int] = []
-    /// With push messages that have not been scheduled yet.
+    /// The connections with push messages that have not been scheduled yet.
     private(set) var pushed: [Int] = []
-    /// With replies that wait for the disk.
+    /// The connections whose replies wait for the disk.
     private(set) var awaitingSync: [Int] = []
     /// To be closed at the end of the turn.
     private(set) var closing: [Int] = []
-    /// By `Suspension.Trigger`.
+    /// The suspended connections, indexed by `Suspension.Trigger`.
     private var waiting: [[Int]] = Suspension.Trigger.allCases.map { _ in [] }
     private var deadlines = DeadlineHeap()
     private let counters: LoopCounters
@@ -66,7 +66,8 @@ final class Scheduler {
         if !exchange(&connection.pointee.hasPushes, with: true) { pushed.append(connection.slot) }
     }
 
-    /// The poller does not report a socket again whose input or room was left unused.
+    /// Queues the connection for another read if it may have input left, because the edge-triggered poller will not
+    /// report it again.
     func continueReading(_ connection: UnsafeMutablePointer<ClientConnection>) {
         if connection.pointee.mayHaveInput { unread.append(connection.slot) }
     }
@@ -140,7 +141,7 @@ final class Scheduler {
         announceAwaitingSync()
     }
 
-    /// From then on, the thread that syncs the log notifies this loop.
+    /// Publishes how many connections await a sync, so that the thread that syncs the log notifies this loop.
     func announceAwaitingSync() {
         counters.repliesAwaitingSync.store(awaitingSync.count, ordering: .sequentiallyConsistent)
     }
@@ -181,7 +182,7 @@ final class Scheduler {
         connection.pointee.setSuspension(suspension)
         let traits = connection.pointee.waitTraits
         deadlines.remove(connection)
-        // A forwarded command counts on the node that its client has asked.
+        // A forwarded command is counted on the client's own node, not on the node that hosts it.
         if traits.isBlocked != former.isBlocked, !connection.session.pointee.spread.isHosted {
             counters.blockedClients.add(traits.isBlocked ? 1 : -1, ordering: .relaxed)
         }

@@ -39,7 +39,7 @@ enum Suspension {
     }
 
     struct Traits {
-        /// INFO counts it. Other waits look like an ordinary command that takes a while.
+        /// INFO counts the client as blocked. Other waits look like an ordinary command that takes a while.
         var isBlocked = false
         /// Push messages must not precede the reply.
         var defersPushes = false
@@ -65,7 +65,7 @@ enum Suspension {
 }
 
 extension Suspension {
-    /// Nil if the client has asked to wait.
+    /// The cause that `WaitMeter` records; nil if the client has asked to wait, as with BLPOP.
     var cause: WaitCause? {
         switch self {
         case .admission(let cause): cause

@@ -22,9 +22,10 @@ struct Upkeep {
     private var activity: UInt64 = 0
     private var idleTickCount = 0
     private var dataBytes = 0
-    /// By partition, from its last visit: when it has work that cannot wait for the next second.
+    /// For each partition, as of its last visit: the time of its next work that cannot wait for a full round, such as
+    /// an expiry.
     private var urgentUnixMilliseconds = [Int64](repeating: .min, count: Slots.partitionCount)
-    /// The round leaves out the partitions whose urgent work is later than this.
+    /// The current round skips the partitions whose urgent work is later than this; `.max` in a round that visits all.
     private var roundUnixMilliseconds = Int64.max
 
     private static var tickMilliseconds: Int64 { 100 }
@@ -45,7 +46,8 @@ struct Upkeep {
 
     private var isIdle: Bool { idleTickCount >= Self.idleTicksMin }
 
-    /// `activity` changes with each request and each frame. Data that grows counts too, because states have neither.
+    /// `activity` changes with each request and each frame. Growth of `dataBytes` counts as activity too, because a
+    /// state transfer involves neither.
     mutating func beginTick(at nowMilliseconds: Int64, unixMilliseconds: Int64, activity: UInt64, dataBytes: Int) {
         let hasGrown = exchange(&self.dataBytes, with: dataBytes) < dataBytes
         idleTickCount = exchange(&self.activity, with: activity) == activity && !hasGrown ? idleTickCount + 1 : 0

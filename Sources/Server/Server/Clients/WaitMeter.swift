@@ -42,7 +42,7 @@ struct WaitMeter {
 
     /// `cause` is nil if the client has asked to wait.
     func noteDelay(of connection: UnsafeMutablePointer<ClientConnection>, cause: WaitCause?) {
-        // A forwarded command counts on the node that its client has asked.
+        // A forwarded command is measured on the client's own node, not on the node that hosts it.
         guard let cause, !connection.session.pointee.spread.isHosted else { return ignore(connection) }
         if connection.pointee.unanswered.sinceTicks == 0 { connection.pointee.unanswered.sinceTicks = turnTicks }
         connection.pointee.unanswered.cause = cause

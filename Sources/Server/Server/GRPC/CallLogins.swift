@@ -13,12 +13,13 @@ struct CallLogins {
 
     private var accepted: [(authorization: [UInt8]?, user: User)] = []
     private var generation: UInt64?
-    /// The generation before the pending check; nil if there is none.
+    /// The generation of the users when the pending password check began; nil if no check is pending.
     private var checkedGeneration: UInt64?
 
     private static let acceptedMax = 32
 
-    /// One password is checked at a time, which bounds the runners of a client that has none.
+    /// Whether a password is being checked. One check at a time bounds the runners that an unauthenticated client can
+    /// occupy.
     var isChecking: Bool { checkedGeneration != nil }
 
     /// `certified` is the user that the client's certificate names.

@@ -12,7 +12,8 @@ import Synchronization
 final class CallRunner: SocketlessClient, ClientProtocol {
     private let scheduler: Scheduler
     private let node: Node
-    /// Nil once either is closed. A weak reference would slow every count of the owner's references.
+    /// Nil once the runner or its connection is closed. A weak reference would slow every retain and release of the
+    /// connection.
     private var owner: GRPCConnection?
     /// Nil while it is idle, or finishes the command of a cancelled call.
     var call: GRPCCall?
@@ -21,7 +22,7 @@ final class CallRunner: SocketlessClient, ClientProtocol {
     private var collector = ReplyCollector()
     private var replies: [ReplyValue] = []
     private var hasOverflowed = false
-    /// The owner is running it, and needs no notice of its progress.
+    /// The connection is executing this runner right now, so it need not be woken when the run ends.
     private var isStarting = false
     /// The runner is closed once its command has ended.
     private var isRetired = false
@@ -72,7 +73,8 @@ final class CallRunner: SocketlessClient, ClientProtocol {
         if client == nil { throw CallStatus(.unknown, "the call's client was closed after it ran") }
     }
 
-    /// Passes the replies, and forgets them. The response must wait for the disk as long as they would have.
+    /// Passes the replies to `body`, and discards them. `connection` inherits their log positions, so that the response
+    /// waits for the disk as long as the replies would have.
     func takeReplies<Result>(
         for connection: UnsafeMutablePointer<ClientConnection>, _ body: ([ReplyValue]) throws(CallStatus) -> Result
     ) throws(CallStatus) -> Result {

@@ -15,7 +15,8 @@ final class GRPCCall: HTTP2Stream {
     /// The connection owns the session, and so this call.
     private let connection: Unmanaged<GRPCConnection>
     var stage = Stage.readsHead
-    /// Set while the stage is `awaitsStart` or `runs`. As part of `Stage` it would be retained at every test of that.
+    /// Set while the stage is `awaitsStart` or `runs`. As a payload of `Stage`, it would be retained at every test of
+    /// the stage.
     var plan: CallPlan?
     private(set) var head = CallHead()
     /// Runs its commands, or checks its password if the stage is not `runs`.
@@ -122,7 +123,7 @@ final class GRPCCall: HTTP2Stream {
 /// The bytes that calls hold.
 struct CallMemory {
     var requestBytes = 0
-    /// The part of `requestBytes` that no password vouches for.
+    /// The part of `requestBytes` that belongs to calls whose password has not been accepted.
     var unauthenticatedBytes = 0
     var responseBytes = 0
 

@@ -43,7 +43,8 @@ final class GRPCConnection: ProtocolDriver {
 
     /// With this much in `output`, the connection is backpressured until it has been sent.
     private var outputBytesMax: Int { hasAuthenticated ? 256 << 10 : Limits.replyBytesMaxUnauthenticated }
-    /// With this much held back by flow control, no call starts. One stalled stream does not reach it.
+    /// No call starts while flow control holds back this many response bytes. One stalled stream alone stays below the
+    /// limit.
     private var backlogBytesMax: Int { hasAuthenticated ? 16 << 20 : 64 << 10 }
 
     init(_ connection: UnsafeMutablePointer<ClientConnection>, shared: ProcessState, scheduler: Scheduler) {
@@ -108,7 +109,7 @@ final class GRPCConnection: ProtocolDriver {
     /// Ends the calls whose deadline has passed, starts delayed steps, and sheds an idle runner and spare streams.
     func tick(at nowMilliseconds: Int64) {
         for case let call as GRPCCall in session.streams {
-            // A watch of the health is in use between its steps too.
+            // A health watch that waits for its next step still counts as use of the connection.
             if case .awaitsStart(let method, let start) = call.stage, method.isPublic, start > nowMilliseconds {
                 anonymousState.notePublicService(atMilliseconds: nowMilliseconds)
             }
@@ -123,7 +124,8 @@ final class GRPCConnection: ProtocolDriver {
         }
         if idleRunners.count < runners.count {
             connection.pointee.lastActiveMilliseconds = nowMilliseconds
-            // The server holds a health check or the check of a password, which is not the client's delay.
+            // A runner is busy, as with a health check or a password check. That delay is the server's, so the client
+            // is not idle.
             anonymousState.notePublicService(atMilliseconds: nowMilliseconds)
         }
         if idleRunners.count > 1 { idleRunners.removeFirst().retire() }
@@ -168,7 +170,7 @@ final class GRPCConnection: ProtocolDriver {
         if !call.hasEnded, !exchange(&call.isDue, with: true) { due.append(call) }
     }
 
-    /// For events outside `serve`.
+    /// Schedules the call to be advanced, for events that occur outside `serve`.
     func wake(_ call: GRPCCall) {
         markDue(call)
         scheduler.makeReady(connection)

@@ -149,7 +149,8 @@ enum Gateway {
         }
     }
 
-    /// Compatible with a3.store. Without a document it reads.
+    /// GET or SET in the JSON format of a3.store: with a `document` it sets the key to its `value`, and without one it
+    /// reads.
     private static func keyValue(_ key: [UInt8], _ document: JSONValue?) throws(HTTPResponse) -> HTTPRoute {
         var command = words("GET") + [key]
         if let document {

@@ -4,7 +4,7 @@ import A2Commands
 import A2NodeState
 
 extension HTTPRequest {
-    /// Nil where the default user needs none.
+    /// The user and password to log in with; nil if the default user needs none. Throws for a cross-origin request.
     func credentials(_ users: UserRegistry, isLocal: Bool) throws(HTTPResponse) -> (user: [UInt8], password: [UInt8])? {
         let host = fields["host"] ?? ""
         let origins = ["http://" + host, "https://" + host]

@@ -78,7 +78,8 @@ struct ClientCaches {
         } else if let access = connection.session.pointee.access,
             keys?.contains(where: { !$0.withView(access.mayRead(key:)) }) == true
         {
-            // The names may come from a broadcast that the client has just ended.
+            // Invalidate all keys instead of naming ones that the client may not read. They may come from a BCAST that
+            // it has just ended.
             keys = nil
         }
         guard let redirect = tracking.redirect else { return sendInvalidation(keys, to: client, isRedirected: false) }

@@ -9,7 +9,7 @@ import A2RESP
 import A2Remote
 
 extension EventLoop {
-    /// Call only between two commands. They may be those of `running`.
+    /// Call only between two commands. `running` is the connection whose commands the loop is executing, if any.
     @inline(__always)
     func deliverClientEvents(during running: UnsafeMutablePointer<ClientConnection>? = nil) {
         guard node.clientEvents.hasEvents(for: index) else { return applyUserEdits() }
@@ -23,7 +23,7 @@ extension EventLoop {
         for event in events {
             switch event {
             case .served(let waiter, let reply): answer(waiter, reply)
-            // Otherwise the key's tick retries.
+            // While writes are not allowed, the event is dropped, and a later tick retries the key.
             case .look(let key, let partitions): if takesWrites { executor.look(at: key, with: partitions) }
             case .message(let publication):
                 subscribers.deliver(publication, through: sockets)

@@ -30,7 +30,7 @@ struct Subscriptions {
 
     var isEmpty: Bool { channels.isEmpty && patterns.isEmpty && shardChannels.isEmpty }
 
-    /// The count in a subscription's confirmation.
+    /// The count that confirms a subscription of this kind: shard channels alone, or channels and patterns together.
     func count(beside kind: Topic.Kind) -> Int {
         kind == .shardChannel ? shardChannels.count : channels.count + patterns.count
     }

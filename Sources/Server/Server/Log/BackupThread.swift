@@ -42,13 +42,15 @@ final class BackupThread {
     private var lastShipmentMilliseconds: Int64 = 0
     private var nextFullAttemptMilliseconds: Int64 = 0
     private var indexMissingSinceMilliseconds: Int64?
-    /// The full backup may need a retired folder that its predecessor has shipped.
+    /// While true, no retired keyspace folder is reported as shipped: the full backup may need one that the previous
+    /// backup has sent.
     private var isSendingFull = false
     /// The partitions that the node has held since its last shipment, and those of them that it has not held throughout.
     private var partitions = (held: PartitionSet(), interrupted: PartitionSet())
     private var warnings = LogLimiter(intervalMilliseconds: 60_000)
 
-    /// By then a node has measured the clocks of its peers, and has their reports of health.
+    /// The wait after a start before the first backup, so that the node has measured its peers' clocks and has their
+    /// health reports.
     private static let settlingMilliseconds: Int64 = 3000
 
     init(_ node: Node, log: LogControl?, logger: Logger, processStartMilliseconds: Int64) {
@@ -166,8 +168,8 @@ final class BackupThread {
         if damaged.id == writer?.index.id { abandon(reason: damaged.reason) }
     }
 
-    /// A copy of a cluster that was made for a test must not send into the store of the original. Nor must the nodes
-    /// that join it.
+    /// Whether backups may be sent now. A copy of a cluster that was made for a test, and any node that joins it, must
+    /// not send into the store of the original.
     private func maySend(request: String) -> Bool {
         let now = SystemClock.monotonicMilliseconds
         if opened == nil, node.memberNodes.count > 1, now - processStartMilliseconds < Self.settlingMilliseconds {
@@ -263,7 +265,8 @@ final class BackupThread {
         let gap = abandoned.take().flatMap { $0.untilUnixMilliseconds < start ? $0.untilUnixMilliseconds...start : nil }
         writer = next
         lastFullMilliseconds = started
-        // The other nodes begin theirs a moment later, and a restore needs a time that all cover.
+        // Ship the log again in half a second: the other nodes begin their backups a moment later, and a restore needs
+        // a time that all cover.
         lastShipmentMilliseconds = SystemClock.monotonicMilliseconds + 500 - milliseconds(.backupLogSeconds)
         records.backup.withLock {
             $0.fullMilliseconds = started

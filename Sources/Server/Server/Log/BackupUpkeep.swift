@@ -61,7 +61,7 @@ final class BackupUpkeep {
     /// The Unix time before which backups have expired, by the clock and also by this node's running time.
     private func horizon(_ timeline: BackupTimeline, unixMilliseconds: Int64) -> Int64 {
         let keep = milliseconds(.backupKeepSeconds)
-        // A full store records no running time.
+        // The store has no record of the running time since the last shipment, which is long ago if the store is full.
         let report = node.cluster.records.backup.withLock { $0 }
         let unrecorded = (report.shipped?.monotonicMilliseconds ?? report.sinceMilliseconds).map {
             SystemClock.monotonicMilliseconds - $0

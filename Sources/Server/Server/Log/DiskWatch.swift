@@ -15,7 +15,8 @@ struct DiskAlarm {
 
     var isLow: Bool { warnedAtBytes != nil }
 
-    /// A tenth of a very large disk would last for weeks.
+    /// The cap on the warning threshold of a tenth of the disk, because a tenth of a very large disk would last for
+    /// weeks.
     private static let reserveBytesMax = 16 << 30
 
     /// `neededBytes`: what the next snapshot and the next segments will take. The warning is repeated whenever the free

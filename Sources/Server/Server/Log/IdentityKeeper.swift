@@ -33,7 +33,7 @@ final class IdentityKeeper: @unchecked Sendable {
     private var kept: KeptReplication
     /// The directory is a copy, so a node on the original may have written since.
     let isCopy: Bool
-    /// A copy stays marked as one until no peer has more of its writes than it does.
+    /// False while the directory is marked as a copy, which lasts until no peer has more of its writes than it does.
     private var isAtHome: Bool
     /// It has a lock of its own, so that the peer thread does not wait for a write of the file.
     private let newResumePoints = Guarded<[HandshakeFacts.ResumePoint]?>(nil)
@@ -44,8 +44,8 @@ final class IdentityKeeper: @unchecked Sendable {
     private var leaseLength = LeaseLength()
     /// The last trusted lead of the wall clock over the monotonic clock.
     private var clockOffsetMilliseconds: Int64
-    /// Backlog positions and request numbers count from the time or the lease at the start, and must not repeat in the
-    /// next run. So the lease never falls below the monotonic time plus this.
+    /// The lease never falls below the monotonic time plus this offset. Backlog positions and request numbers count
+    /// from the time or the lease at the start, and must not repeat in the next run.
     private let startOffsetMilliseconds: Int64
     /// The latest stamp that was ever reserved. A peer's stamp is reserved before any partition has observed it.
     private var reservedMilliseconds: Int64 = 0

@@ -23,7 +23,7 @@ final class LogControl: Sendable {
         case dropBefore(UInt64)
         /// A peer that is behind this position gets state transfer, which is smaller than a day of frames.
         case servePeersFrom(UInt64)
-        /// The present segment may be damaged.
+        /// Start a new segment, because the present one may be damaged.
         case beginSegment(done: WakeUp)
         /// Sync now: a client waits for it.
         case sync
@@ -54,20 +54,20 @@ final class LogControl: Sendable {
     let syncsLazily = Atomic<Bool>(false)
     /// Where the next batch of the log begins.
     let endPosition = Atomic<UInt64>(0)
-    /// Where the log outgrows the last snapshot's uncompressed size. By the file's size alone, data that compresses well
-    /// would be saved without pause.
+    /// The position at which the log outgrows the last snapshot's uncompressed size, so that a new snapshot is
+    /// worthwhile. With the file's size as the measure, data that compresses well would be saved without pause.
     let snapshotPaysFrom = Atomic<UInt64>(.max)
-    /// The log position up to which everything is durable. Published before the backlog's.
+    /// The log position up to which everything is durable. It is published before the durable position of the backlog.
     let durableEnd = Atomic<UInt64>(0)
     let isRunning = Atomic<Bool>(false)
-    /// The log thread returns soon without being woken, for the entries of peers.
+    /// The log thread is letting the frames of peers collect and will run soon by itself, so they need not wake it.
     let isCollecting = Atomic<Bool>(false)
-    /// The buffer follows a new reason at once, and the end of one when the identity no longer relies on it. This lock
-    /// orders those changes.
+    /// A new reason takes effect in `buffer` at once, but the end of one only after the identity file no longer relies
+    /// on it. This lock orders those changes.
     private let syncReasons = Guarded(SyncReasons())
     /// Since this backlog position, peers have seen only durable writes; .max while that is not so.
     private let synchronousFrom = Atomic<UInt64>(.max)
-    /// Whether this node has all the writes that it ever made under its replica id, or is still recovering them.
+    /// Whether this node has all the writes that it ever made under its replica id; false while it is recovering them.
     let hasAllOwnWrites = Atomic<Bool>(true)
     /// The log has turned out to lack a part of this node's history, and the backup thread has not noted that yet.
     let hasLostHistory = Atomic<Bool>(false)
@@ -139,7 +139,7 @@ final class LogControl: Sendable {
         ProcessEnd.now(ExitStatus.corruptData)
     }
 
-    /// Called by the peer thread whenever that may have changed.
+    /// Called by the peer thread whenever the value may have changed.
     func note(hasAllOwnWrites: Bool) {
         guard self.hasAllOwnWrites.exchange(hasAllOwnWrites, ordering: .acquiringAndReleasing) != hasAllOwnWrites else {
             return
@@ -148,8 +148,8 @@ final class LogControl: Sendable {
         notifier.wakeUp.signal()
     }
 
-    /// Call at startup and on every change: once a client has seen that the policy is `always`, its next write must get
-    /// it.
+    /// Applies the fsync policy. Call at startup and on every change: once a client has seen that the policy is
+    /// `always`, its next write must be synced before the reply.
     func follow(_ policy: FsyncPolicy) {
         syncReasons.withLock {
             $0.isAlways = policy == .always
@@ -160,7 +160,8 @@ final class LogControl: Sendable {
         notifier.wakeUp.signal()
     }
 
-    /// After a crash, the node could not ask an absent member which of its writes that one has. So it keeps them all.
+    /// While a member is away, writes are synced before they are sent to peers. After a crash, the node could not ask
+    /// the absent member which of its lost writes that member has.
     func note(isMemberAway: Bool) {
         syncReasons.withLock {
             $0.isMemberAway = isMemberAway
@@ -206,7 +207,8 @@ final class LogControl: Sendable {
         return hasSeenAll
     }
 
-    /// How a crash would be recorded from now on. The writes that peers saw before the node began to sync first must be durable too.
+    /// How the identity should classify a crash from now on. `syncsFirst`: writes are synced before peers see them.
+    /// Nothing is lost only if the writes that peers saw before that began are durable too.
     private func ending(syncsFirst: Bool, _ backlog: Backlog) -> Identity.Ending {
         if !syncsFirst {
             synchronousFrom.store(.max, ordering: .relaxed)
@@ -240,7 +242,8 @@ final class LogControl: Sendable {
         notifier.wakeUp.signal()
     }
 
-    /// Wake the log thread: another thread may just have removed the reason for the hold, and none would lift it later.
+    /// Holds client writes, and wakes the log thread: another thread may just have removed the reason for the hold, and
+    /// no thread would lift it later.
     @inline(never)
     private func hold() {
         if !holdsWrites.exchange(true, ordering: .sequentiallyConsistent) { notifier.wakeUp.signal() }
@@ -248,12 +251,14 @@ final class LogControl: Sendable {
 
     func isBehind(_ backlog: Backlog) -> Bool { buffer.pendingBytes(end: backlog.end) > backlog.capacity / 2 }
 
-    /// Called by every loop, because the syncing thread may be stalled on the disk.
+    /// Holds writes if the unsynced ones are too old. Every loop calls this, because the syncing thread may be stalled
+    /// on the disk.
     func lookAtAge(_ steadyMilliseconds: Int64) {
         if isTooOld(steadyMilliseconds) { hold() }
     }
 
-    /// Called by one loop, for the same reason. A full disk has its own alarm.
+    /// Raises or clears the alarm for a slow disk. One loop calls this, because the log thread may be stalled on the
+    /// disk. A full disk has its own alarm.
     func reportSlowDisk(of node: Node, _ steadyMilliseconds: Int64) {
         let isHeld = holdsWrites.load(ordering: .relaxed) && node.diskGate == nil
         let change = slowDisk.withLock { $0.note(areWritesHeld: isHeld, nowMilliseconds: steadyMilliseconds) }

@@ -241,7 +241,8 @@ final class LogPump: @unchecked Sendable {
     private func writeAll(upTo end: UInt64 = .max, _ now: Int64) throws(StorageError) {
         if try !flushWhole(now) { return }
         while position < end, let entry = backlog.entryForLog(at: position) {
-            // Writes for which space is reserved must not share a batch with one that may find none.
+            // Flush before an entry that may exceed the reserved space, so that the writes which fit do not wait with
+            // it on a full disk.
             let mayNotFit = entry.kind == .groupBegins || batch.count + entry.length > reserveBytes
             if mayNotFit, try !flushWhole(now) { return }
             if let kind = LogEntryKind(entry.kind)?.rawValue {

@@ -21,7 +21,7 @@ final class LogThread {
     /// A partition was locked when the lease was renewed, so its clock must be checked soon.
     private var hasMissedPartition = false
     private var isEnding = false
-    /// The last pause did not run out, so the mailbox may have a request.
+    /// The last pause ended before its timeout, so the mailbox may have a request.
     private var wasWoken = true
     /// When the thread last found a frame that this node wrote.
     private var ownWriteMilliseconds = Int64.min
@@ -30,7 +30,8 @@ final class LogThread {
 
     /// The interval while there are writes. Longer pauses make larger batches.
     private static let paceMilliseconds = 5
-    /// The same while only peers write. They keep their frames until this node has synced them.
+    /// The interval while only peers write. It can be longer, because peers keep their frames until this node has
+    /// synced them.
     private static let collectingMilliseconds: Int64 = 50
     /// Writes count as going on for this long after the last one.
     private static let busyMilliseconds: Int64 = 200

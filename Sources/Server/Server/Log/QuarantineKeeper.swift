@@ -15,7 +15,7 @@ final class QuarantineKeeper {
     private let logger: Logger
     private var keptText: [UInt8] = []
     private var unsaved: [(culprit: Culprit, records: [UInt8])] = []
-    /// The choices that this start has made, until they are audited.
+    /// The culprits that this start has added to the quarantine, until they are written to the audit log.
     private var added: [Culprit] = []
     /// Whether this start skips the write that has crashed the previous process, or skips it in a safer way. Another
     /// crash on that write is then no repetition.
@@ -61,7 +61,8 @@ final class QuarantineKeeper {
         }
         let formerText = keptText
         keep()
-        // A choice that cannot be kept would be new at every start, and the crashes would never end.
+        // A quarantine that could not be saved would count as a new remedy at every start, and the crash loop would
+        // never end.
         if keptText == formerText { hasNewRemedy = false }
     }
 
@@ -93,7 +94,8 @@ final class QuarantineKeeper {
         }
     }
 
-    /// Returns whether a peer's repair has arrived. The node then needs a snapshot, since its last one may have the write.
+    /// Logs the writes that were quarantined because a peer skipped them, and returns whether there were any. The node
+    /// then needs a snapshot, since its last one may contain such a write.
     func announceAdopted() -> Bool {
         let adopted = node.quarantine.takeAdopted()
         for culprit in adopted {

@@ -12,6 +12,6 @@ struct ScrubSchedule {
         return true
     }
 
-    /// For a scrub that was abandoned.
+    /// Makes the next `takeDue` return true, after a scrub was abandoned.
     mutating func repeatSoon() { lastMilliseconds = .min / 2 }
 }

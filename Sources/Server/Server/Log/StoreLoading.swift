@@ -50,7 +50,8 @@ struct StoreLoader {
         do throws(StoreFailure) {
             sum = try load(threads: count, shareCount: shareCount, now)
         } catch {
-            // Shares are at different times of the log, so they may hold keys that never existed together.
+            // Retry with one thread. Parallel threads are at different times of the log, so together they may hold keys
+            // that never existed at the same time.
             guard case .tooLarge = error, shareCount > 1 else { throw error }
             probe("a start is repeated in the order of the log")
             node.process.log(2, "the memory is too short to load in parallel: loading again, in the order of the log")
@@ -125,11 +126,12 @@ struct StoreLoader {
                     }
                 }
                 progress.doneBytes.add(batch.content.count / count, ordering: .relaxed)
-                // A command that was logged later may have read its loop's clock before this.
+                // Use a time five seconds before the batch's, because a command that was logged later may have read its
+                // clock earlier.
                 try check(&room, afterBytes: batch.content.count, &replayer, at: batch.unixMilliseconds - 5000)
             }
         }
-        // A later pass could not free the memory of this one.
+        // Make room now, because a later pass cannot free the memory of this pass's partitions.
         if room.hasPasses { makeRoom(&room, &replayer) }
         // A replica id is in the identity before any write under it, so one that is only in the log was never used.
         replayer.finish(as: replica, leaseMilliseconds: leaseMilliseconds)
@@ -178,7 +180,8 @@ struct StoreLoader {
         return isLoaded
     }
 
-    /// The tools do not end their pieces with slices. Reading such a section whole also reports any damage.
+    /// Passes a partition's section to `take` in chunks, and returns false if that or the read fails. Reading the
+    /// section whole then reports any damage. In snapshots from the tools, pieces do not end at the end of a slice.
     private func read(
         _ partition: Int, of snapshot: SnapshotReader, into chunk: inout ByteBuffer, _ take: (ByteView) -> Bool
     ) -> Bool {
@@ -237,7 +240,7 @@ extension StoreLoader {
 
     private func waitForRoom(_ room: inout Room) -> Bool {
         let stepBytes = (room.shares.processBytes - room.shares.residentBytesMax) / 4
-        // The other threads make room too.
+        // Wait for a while, because the other loading threads are freeing memory too.
         for _ in 0..<250 {
             RawFile.releaseAllPages()
             node.process.releaseMemory()

@@ -182,8 +182,9 @@ final class DirectLinkTable {
     /// The link's node sends no heartbeats. If this link is silent too, requests should not wait for it much longer.
     func suspect(_ end: LinkEnd) { self[end]?.isSuspected = true }
 
-    /// A link on a former path is broken, or would depend on its helper for no reason. A standby
-    /// connection has no such helper, and closing it would fail the requests on it.
+    /// Whether the link may stay open. A link on a former path is broken, or would depend on the node that tunnels it
+    /// (its helper) for no reason. A standby connection has no such helper, and closing it would fail the requests on
+    /// it.
     private func isAllowed(_ link: DirectLink) -> Bool {
         let isOnStandby = link.helper == link.end.node
         return peers.allows(link.end.node, helper: isOnStandby ? nil : link.helper)
@@ -221,7 +222,8 @@ final class DirectLinkTable {
             if !link.hasFailed { receive(on: link, now: now) }
             guard link.hasEnded, let reason = link.socket.endReason else { continue }
             let text = "lost a direct link with node \(link.end.node), waiting to reconnect: \(reason)"
-            // All loops lose their links with a node together.
+            // All loops lose their links with a node together, so only the first loop and the voting thread log a
+            // notice.
             if link.purpose <= .commands(loop: 0) { logger.notice(text) } else { logger.info(text) }
             close(link)
         }
@@ -258,7 +260,7 @@ final class DirectLinkTable {
 
     // MARK: Sending
 
-    /// `ConsensusNode` sends its own, which measure the round trip.
+    /// Links for votes are not pinged here: `ConsensusNode` sends its own pings, which measure the round trip.
     private func ping(_ link: DirectLink, now: Int64) {
         if purpose != .votes { queue(.ping(sentMilliseconds: now), on: link.end) }
     }

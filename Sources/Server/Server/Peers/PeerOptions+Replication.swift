@@ -28,7 +28,7 @@ extension PeerOptions {
         result.readableLevel = .ofThisProcess
         result.placement = PlacementOptions(settings)
         result.timing.replaceAfterMilliseconds = settings.replaceAfterMilliseconds
-        // Frames may take only half of it, so that a link full of frames is still read.
+        // Frames may take only half of a link's buffer, so that a link full of frames is still read.
         result.bounds.linkOutputBytesMax = bufferBytes / 2
         return result
     }

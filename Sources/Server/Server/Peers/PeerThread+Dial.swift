@@ -128,7 +128,8 @@ extension PeerThread where Machine: ~Copyable {
         machine.dialled(target: target, link: socket.link, socket: address, now)
     }
 
-    /// The TLS session with the helper ends without a word, and one with the destination takes its place.
+    /// Restarts the link inside a tunnel. The TLS session with the helper node is dropped without a close_notify, and a
+    /// new one with the destination takes its place.
     func enterTunnel(_ link: Int, target: Int) {
         needsTurn = true
         guard let socket = sockets[link], socket.isOpen else { return }

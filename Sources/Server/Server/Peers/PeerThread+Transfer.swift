@@ -79,7 +79,8 @@ extension PeerThread where Machine: ~Copyable {
     private func updatePause(_ socket: PeerSocket) {
         let waiting = machine.waitingByteCount(link: socket.link)
         let bound = socket.isPaused ? options.bufferBytes / 2 : options.bufferBytes
-        // A full disk can last for hours, and the node has to know meanwhile whether a peer is better off.
+        // On a full disk, pause only the links that bring data. That state can last for hours, and the node must still
+        // learn whether a peer is fitter to serve clients.
         let isLogBehind =
             shared.isLogBehind && (shared.node.diskGate == nil || machine.bringsData(link: socket.link))
             || machine.wouldWaitForDisk(link: socket.link)

@@ -152,7 +152,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         takeEvents(count: count)
     }
 
-    /// Only the mailbox wakes the thread then. A bulk transfer would stall in the meantime, and a handshake should not.
+    /// Whether the thread may sleep without watching its sockets, so that only the mailbox wakes it. Not during a bulk
+    /// transfer or a handshake, which would stall.
     private var defersInput: Bool {
         phase == .running && !needsTurn && !hasReceivedBulk && machine.defersInput
             && orderedSockets.allSatisfy { $0.isOpen && $0.hasRoom && !$0.wantsReading && !$0.isUnauthenticated }

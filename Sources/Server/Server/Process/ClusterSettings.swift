@@ -3,7 +3,7 @@ import A2NodeState
 import A2Options
 
 struct ClusterSettings {
-    /// The records that are in effect. A CONFIG SET lasts until the record of its option changes.
+    /// The record last applied for each option. A CONFIG SET lasts until the record of its option changes.
     private var applied: [Option: String] = [:]
     /// The records after the last pass that left nothing to try again.
     private var finished = ClusterRecords()

@@ -31,8 +31,8 @@ struct CrashNote {
         return UInt64(words[2]).map { .write(partition: number, stamp: Stamp(rawValue: $0)) }
     }
 
-    /// The signal, the thread and its activity, as a sentence without a subject.
-    /// A finding names no key, which may be a session token.
+    /// The signal, the thread and its activity, as a sentence without a subject. `namesKeys` is false for a health
+    /// finding, because a key's name may be a session token.
     func summary(namesKeys: Bool) -> String {
         let thread = "\(self["signal"] ?? "a signal") in the thread \(self["thread"] ?? "?")"
         if let sender = self["sender"] { return "got \(thread) from process \(sender)" }
@@ -56,7 +56,8 @@ struct CrashNote {
         return write.described(key: DatabaseKey(database: database, key: name))
     }
 
-    /// Nil unless the previous process has crashed on the same culprit.
+    /// Tells the operator how to start without the culprit. Nil unless the previous process has crashed on the same
+    /// one.
     var advice: String? {
         guard self["repeated"] != nil, let culprit else { return nil }
         let (subject, effect) =

@@ -9,12 +9,13 @@ import A2Options
 final class CrashReporter {
     /// The crash that has ended the previous process.
     let previous: CrashNote?
-    /// The same, or else an earlier one.
+    /// The same as `previous`, or else the note of an earlier crash.
     private let latest: CrashNote?
     private let handler: CrashHandler
     private var recentUntilMilliseconds = Int64.max
 
-    /// After this much service, another crash is no loop, and the last one no finding.
+    /// After serving this long, the node no longer counts a new crash as a repetition, nor reports the last one as a
+    /// finding.
     private static let recentMilliseconds: Int64 = 600_000
 
     /// Call once the data directory is locked, and before any data is read. A node without a directory keeps no note.

@@ -20,7 +20,7 @@ struct DescriptorBudget {
         shareMax = 1024 + 64 + (2 * 255 + 1) * loopCount + 4 * KeyspaceDefinition.countMax
     }
 
-    /// No client fits into this limit.
+    /// The highest limit of open files that leaves no room for any client.
     var uselessLimitMax: Int { fixedCount + Self.shareMin }
 
     private func share(of limit: Int) -> Int { min(max(limit / 4, Self.shareMin), shareMax) }

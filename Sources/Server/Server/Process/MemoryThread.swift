@@ -35,7 +35,7 @@ final class MemoryThread: Sendable {
 
     private func allocate(_ bytes: Int, from pool: HugePages) -> UnsafeMutableRawPointer {
         let base = pool.allocate(bytes)
-        // A wake-up costs more than filling a page with entries takes.
+        // Wake the thread only when it has work, because a wake-up costs more than filling a page with entries.
         if pool.isBehind { wakeUp.signal() }
         return base
     }
@@ -59,7 +59,8 @@ final class MemoryThread: Sendable {
         var dueMilliseconds: Int64 = 0
         var readingMilliseconds: Int64 = 0
         while true {
-            // Fast writers could keep this thread from its next reading.
+            // Stop prefaulting when a measurement is due, or fast writers could keep this thread busy here
+            // indefinitely.
             while [.calm, .near].contains(pressure.level), SystemClock.monotonicMilliseconds < readingMilliseconds,
                 spans.populateAhead() || tables.populateAhead()
             {}
@@ -100,7 +101,8 @@ final class MemoryThread: Sendable {
         }
     }
 
-    /// Near the limit it first returns all that costs nothing but time.
+    /// Measures the process's memory. Near the limit, it first gives the system all memory that it can without losing
+    /// data.
     private func read(_ node: Node, _ shares: MemoryShares, _ heap: inout HeapTrimming) -> MemoryPressure.Reading {
         var reading = MemoryPressure.Reading()
         reading.residentBytes = ProcessFacts.residentBytes
@@ -110,7 +112,7 @@ final class MemoryThread: Sendable {
         }
         if reading.residentBytes > shares.residentBytesMax {
             reading.wasOverLimit = true
-            // Returning memory can take longer than the writers need for the rest of it.
+            // Hold writes first: they could use up the remaining memory before any has been returned.
             node.memory.holdWrites()
             purgeAll()
             heap.hurry(now: { SystemClock.monotonicMilliseconds }, trim: ProcessFacts.trimHeap)

@@ -65,7 +65,7 @@ extension KeyspaceAccess {
 }
 
 extension ClientConnection {
-    /// Only for the filters and the line of CLIENT LIST.
+    /// A placeholder connection for a replication link, used only for the filters and the line of CLIENT LIST.
     init(describing client: ReplicationClient) {
         var session = Session(id: client.id, isAuthenticated: true)
         session.user = client.user

@@ -74,7 +74,7 @@ final class Operations {
 
     /// This thread checks the node's health, because no client or peer can keep it busy. Returns when to be called again.
     func watchHealth(nowMilliseconds now: Int64) -> Int64 {
-        // The loops of a stopping node end, which is no finding.
+        // Skip the checks during shutdown, when the ended loops would be reported as a problem.
         if shared.isDraining.load(ordering: .relaxed) { return now + 1000 }
         if now >= nextHealthCheckMilliseconds {
             nextHealthCheckMilliseconds = now + 1000
@@ -90,7 +90,8 @@ final class Operations {
             startup.wait(for: obstacle.text)
             return now + 50
         }
-        // A unit cannot stop being ready, and a restart would cure none of the other causes. Its status shows them.
+        // Other obstacles appear only in the status text: a systemd unit cannot stop being ready, and a restart would
+        // not cure them.
         let status = obstacle.map { "not ready: " + $0.text } ?? "serving on " + addresses.joined(separator: ", ")
         if startup.isWaiting {
             startup.end()
@@ -183,7 +184,8 @@ final class Operations {
             MachineFacts.descriptorShortage == nil
         else { return }
         let contents = paths.map { try? Files.read($0) }
-        // The cure may be in a file that the configuration only names.
+        // After a failure, check again even without a change, because the fix may be in a file that the configuration
+        // only names.
         let hasFailed = shared.node.health.startObstacles.withLock { $0["configuration"] != nil }
         guard exchange(&checkedContents, with: contents) != contents || hasFailed else { return }
         var failure: String?

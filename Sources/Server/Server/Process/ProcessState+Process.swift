@@ -59,7 +59,7 @@ extension ProcessInterface {
         steadyMilliseconds = { SystemClock.monotonicMilliseconds }
         reserveForJoin = { partition in
             guard let shared = box.shared else { return }
-            // The lock protects the partition from a loop that is late.
+            // The wait can be short: if a loop has not acknowledged in time, the partition's lock still keeps it out.
             shared.joins.reserve(
                 partition.map { PartitionSet($0) }, at: shared.mailboxes,
                 patienceMilliseconds: partition == nil ? 0 : 20)
@@ -90,7 +90,7 @@ extension ProcessInterface {
                 return objection
             }
             if changed.contains(.peerAdmission), let objection = box.objectionToAdmission(settings) { return objection }
-            // Last, because it takes effect.
+            // This check comes last, because it actually moves the listeners.
             return box.moveListeners(settings, changed, hasPeerPort: peerPort != 0)
         }
         events = { box.logger?.events.all ?? [] }
@@ -153,7 +153,8 @@ extension SharedBox {
         return nil
     }
 
-    /// A member without a listed key would lose its links, over which alone the change could be undone.
+    /// Refuses to require invitations while a member has no listed key. That member would lose its links, and the
+    /// change could be undone there only over those links.
     fileprivate func objectionToAdmission(_ settings: Settings) -> ChangeError? {
         guard settings.demandsInvitation, let shared else { return nil }
         let keys = shared.node.cluster.records.current.nodeKeys

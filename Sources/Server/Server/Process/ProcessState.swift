@@ -50,7 +50,7 @@ final class ProcessState: Sendable {
     let monitorCount = Atomic<Int>(0)
     /// Until when clients are paused, by the monotonic clock; 0 when they are not.
     let pausedUntil = Atomic<Int64>(0)
-    /// The pause holds back writes only. `pausedUntil` publishes it, so that no read waits for a pause of writes.
+    /// The pause holds back writes only. Set it before `pausedUntil`, so that no read waits for a pause of writes.
     let pausesWritesOnly = Atomic<Bool>(false)
     let isDraining = Atomic<Bool>(false)
     let loopsRunning: Atomic<Int>

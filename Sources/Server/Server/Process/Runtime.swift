@@ -42,7 +42,7 @@ final class Runtime {
     private let store: Store?
     private var recovered = RecoveredState()
     private var pump: LogPump?
-    /// Until its thread starts.
+    /// Held here until its thread starts, and nil afterwards.
     private var secretKeeper: SecretKeeper?
     let signals: Signals
     let poller: Poller
@@ -109,7 +109,7 @@ final class Runtime {
             id: settings.store?.nodeID, replica: replica, commands: .shared, databaseCount: Limits.storedDatabases,
             partitions: locks.array,
             backlog: backlog,
-            // After the loops': the script thread's.
+            // One set of statistics for each loop, and a last one for the script thread.
             statistics: (0..<settings.threads + 1).map { _ in
                 LoopStatistics(rowCount: CommandTable.shared.rowCount)
             }, settings: settings.options,

@@ -8,8 +8,8 @@ struct ServerFaults: OptionSet, Sendable {
     static let repliesBeforeMembersAreDurable = ServerFaults(rawValue: 1 << 0)
     /// The lease follows a jump of the clock that the node refuses, and never falls.
     static let leaseFollowsAnyClock = ServerFaults(rawValue: 1 << 1)
-    /// While a member is away, the identity says that a crash loses nothing that peers have seen. These three make that
-    /// false throughout, at its start, and at its end.
+    /// While a member is away, the identity says that a crash loses nothing that peers have seen. These three faults
+    /// make that false: during the absence, at its start, and at its end.
     static let sendsUnsyncedWhileMarked = ServerFaults(rawValue: 1 << 2)
     static let marksBeforeSyncing = ServerFaults(rawValue: 1 << 3)
     static let sendsBeforeUnmarking = ServerFaults(rawValue: 1 << 4)

@@ -37,7 +37,8 @@ extension EventLoop {
         }
     }
 
-    /// Nil while that would block.
+    /// The partition's version vector; nil while another thread has reserved the partition, because locking it would
+    /// block.
     private func versions(of partition: Int) -> VersionVector? {
         executor.reserved.contains(partition) ? nil : executor.versions(partition)
     }
@@ -105,7 +106,8 @@ extension EventLoop {
 
     func updateWait(of client: HostedClient) { if !routing.noteWait(of: client) { cancelHosted(client) } }
 
-    /// WAIT reports its count. For a blocking command, or one that is held back, the origin learns that it has not run.
+    /// Ends a hosted client's wait. WAIT replies with its count so far. For a blocking command, or one that is not
+    /// admitted yet, the origin learns that it has not run.
     func cancelHosted(_ client: HostedClient, _ ending: ForwardedReply.Ending = .finished) {
         if client.phase != .awaitingDisk { client.phase = .cancelled }
         switch client.connection.pointee.suspension {
@@ -140,8 +142,8 @@ extension EventLoop {
         }
     }
 
-    /// Otherwise a write that is on its way when the process exits gets UNCERTAIN. This does not wait for the
-    /// loop's own clients, because one that reads no replies outlasts the drain.
+    /// Tells the other nodes to stop forwarding, or a write that is on its way when the process exits would get
+    /// UNCERTAIN. This does not wait for the loop's own clients, because one that reads no replies outlasts the drain.
     func announceEndOfForwarding() {
         if routing.hosted.announceStop() { sendForwardedMessages() }
     }

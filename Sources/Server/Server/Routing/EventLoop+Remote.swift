@@ -56,7 +56,7 @@ extension EventLoop {
         return true
     }
 
-    /// `Executor.follow`, and the routes that lead to other nodes.
+    /// Follows the route with `Executor.follow`, and also handles the routes that lead to other nodes.
     @inline(__always)
     func dispatch(
         _ route: Route, command: Command.Reference?, arguments: Arguments,
@@ -70,7 +70,7 @@ extension EventLoop {
         let effect = executor.follow(route, command, arguments, reply: connection.reply, session: session)
         guard let command else { return effect }
         if case .forward(let destination) = route {
-            // No other node counts it.
+            // Count a command for the Redis source in this node's statistics, because no other a2 node will.
             if case .source = destination { executor.statistics.count(command.pointee.index, ticks: 0) }
             routing.remote.append(command, arguments, for: destination, from: connection.caller, executor: &executor)
         }
@@ -166,7 +166,7 @@ extension EventLoop {
         routing.reportPhase(blocked: blocked)
     }
 
-    /// Each wait continues elsewhere, with the time that is left.
+    /// Forwards the commands of blocked clients to where their keys are now, with the rest of their timeouts.
     private func continueWaits(of clients: [LoopRouting.Displaced]) {
         for (waiter, connection, destination) in clients {
             if case .refused(let error) = destination {

@@ -15,7 +15,7 @@ final class HostedClient: SocketlessClient, ProtocolDriver {
 
     enum Phase {
         case running
-        /// The origin knows that the command waits.
+        /// The command is blocked, and its origin has been notified of that.
         case blocked
         /// The command must not wait any longer, now or once it begins to.
         case cancelled
@@ -82,7 +82,8 @@ final class HostedClients {
     private func open(_ key: HostedClient.Key, address: [UInt8]) -> HostedClient {
         if let known = clients[key] {
             if known.isOpen { return known }
-            // The notices at its close would be taken for those of the new session.
+            // Report the old client's end now, or the origin would attribute the notices of its later close to the new
+            // session.
             noteClosed(known)
         }
         let client = HostedClient(
@@ -96,7 +97,7 @@ final class HostedClients {
         let client = open(key, address: request.clientAddress)
         client.phase = .running
         client.connection.pointee.lastActiveMilliseconds = sockets.steadyMilliseconds
-        // A quorum for a command that the last request did not run is too old for this one.
+        // Discard any quorum catch-up left from the last request: it is too old for this one.
         client.connection.pointee.quorum = nil
         return client
     }
@@ -157,7 +158,7 @@ final class HostedClients {
         return lost
     }
 
-    /// Does so once, when no request of another node can run any more. Returns whether that was now.
+    /// Sends `stopped` on every link, once, when no client of another node is left. Returns whether this call sent it.
     func announceStop() -> Bool {
         guard !hasStopped, !clients.values.contains(where: { $0.isRemote }) else { return false }
         hasStopped = true

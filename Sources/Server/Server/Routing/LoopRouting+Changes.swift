@@ -1,4 +1,4 @@
-/// Follows conversions and the phases of a migration, and reports when a loop's clients are where these want them.
+/// Follows conversions and the phases of a migration, and reports when the loop's clients comply with each change.
 import A2Base
 import A2Commands
 import A2Execution
@@ -14,19 +14,21 @@ extension LoopRouting {
 
     // MARK: Strong keyspaces
 
-    /// Nil unless the loop has yet to adopt a change.
+    /// The new state of the strong keyspaces; nil if the loop has already adopted it.
     var changedKeyspaces: KeyspaceRegistry.Contents? {
         let isAdopted = node.cluster.keyspaces.generation == counters.keyspaceGeneration.load(ordering: .relaxed)
         return isAdopted ? nil : node.cluster.keyspaces.contents
     }
 
-    /// A client that is blocked on CRDT keys under a new prefix would wait forever, or move an element there.
+    /// The blocked clients whose keys are under a new strong prefix. Left on the CRDT keys, such a client would wait
+    /// forever, or move an element into one.
     func clients(displacedBy contents: KeyspaceRegistry.Contents) -> [Displaced] {
         let trials = contents.adopting.filter { $0.definition.adoption?.isForced == false }
         var displaced: [Displaced] = []
         for (waiter, connection) in connections.blocked {
             let keys = waiter.keys + (waiter.destination.map { [$0] } ?? [])
-            // An `AdoptionTrial` sees only new commands.
+            // An `AdoptionTrial` sees only new commands, so report here the blocked ones with keys inside and outside
+            // its prefix.
             for trial in trials where trial.definition.database == waiter.database {
                 guard 1..<keys.count ~= keys.count(where: { $0.name.withView(trial.definition.contains) }) else {
                     continue

@@ -16,7 +16,7 @@ import A2Strong
 import Synchronization
 
 final class LoopRouting {
-    /// The work of a home. The order matters, because a link may close after its requests.
+    /// The work that the loop has to do as a home. The order matters, because a link may close after its requests.
     enum Event {
         case message(ForwardedMessage, on: LinkEnd)
         case linkOpened(LinkEnd)
@@ -32,7 +32,7 @@ final class LoopRouting {
     let hosted: HostedClients
     /// Only the first loop has it.
     let catalog: CatalogDriver?
-    /// Until then, a turn skips all of the above.
+    /// False until the loop first needs any of the members above; until then, a turn skips them.
     var isInUse = false
     let shared: ProcessState
     let node: Node
@@ -75,7 +75,8 @@ final class LoopRouting {
         sendBatch(of: connection)
     }
 
-    /// The reply from `replyStart` on is held back only where nothing else holds it.
+    /// Passes a client's tracking state to the `RemoteSession`. That may hold back the reply from `replyStart` on,
+    /// unless a suspension, an open batch or a quorum already does.
     func updateTracking(of connection: UnsafeMutablePointer<ClientConnection>, replyStart: ReplyWriter.Mark? = nil) {
         guard !connection.session.pointee.spread.isHosted else { return }
         let isHeld = connection.pointee.isSuspended || remote.isBatchOpen || connection.pointee.quorum?.mark != nil
@@ -89,7 +90,7 @@ final class LoopRouting {
         scheduler.suspend(connection, for: .remote(isBlocked: false))
     }
 
-    /// Nil for a command that another node has routed.
+    /// The current migration from Redis; nil without one, and for a command that another node has already routed.
     @inline(never)
     func migration(for session: UnsafeMutablePointer<Session>) -> MigrationView? {
         guard !session.pointee.spread.isHosted || session.pointee.spread.isRoutedAgain else { return nil }

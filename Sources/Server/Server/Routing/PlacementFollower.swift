@@ -9,12 +9,12 @@ final class PlacementFollower {
     let routes: RouteTable
     /// The node was loading when this turn began, so `routes` may not know yet which partitions it lacks.
     private(set) var wasLoading = false
-    /// No command may run without a look at `routes` and `wasLoading`.
+    /// Whether each command has to be checked against `routes` and `wasLoading` before it runs.
     private(set) var isActive = false
     private let node: Node
     private let homes: HomeDestination
     private let loopIndex: Int
-    /// The node has been spread, or another node has taken it to be.
+    /// The node's data has been spread, or another node has treated it as spread.
     var isInUse = false
     /// `RouteTable.isActive`, as last followed.
     private var isRouting = false
@@ -55,7 +55,7 @@ final class PlacementFollower {
     /// Call before any command of a turn. Returns whether `adoptView` and `reportAdopted` have to follow.
     @inline(__always)
     func beginTurn() -> Bool {
-        // Before the version: a node publishes its holding before it ends loading.
+        // Read this before the holdings' version, because a node publishes its holding before it ends loading.
         wasLoading = node.isLoading
         isActive = wasLoading || isRouting
         return node.cluster.holdings.version != reportedVersion || isInUse
@@ -85,7 +85,8 @@ final class PlacementFollower {
     }
 
     func publish() {
-        // The other loops only spare their clients the wait for the first one.
+        // The first loop publishes each change. The others publish only once, so that their clients need not wait for
+        // it.
         guard loopIndex == 0 || published == nil, published?.homes != routes.wanted || published?.view != routes.view
         else { return }
         published = (routes.wanted, routes.view)

@@ -110,7 +110,7 @@ final class ScriptThread {
                 command, arguments, job.scratchClient.session, announce: { reserve(PartitionSet()) },
                 run: {
                     run(job, in: job.partitions, &$0)
-                    // Freeing the prepared result's memory needs no partition.
+                    // Release the partitions now, because freeing the prepared result's memory does not need them.
                     reserve(PartitionSet())
                 })
         }

@@ -72,7 +72,8 @@ final class CertificateWatch: Sendable {
         }
     }
 
-    /// The root counts if the node knows it. A bundle has many other roots, some of which have expired.
+    /// Records the CA in the chain that expires first. A root counts only if it issued the chain: a bundle has many
+    /// other roots, some of which have expired.
     private func noteChain(of profile: TLSProfile) {
         func certificates(in path: String) -> [Certificate] {
             (try? Certificate.all(inPEM: String(decoding: Files.read(path), as: UTF8.self))) ?? []

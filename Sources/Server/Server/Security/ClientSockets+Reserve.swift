@@ -11,7 +11,7 @@ import Synchronization
 
 enum ReservedPlace {
     case onTrial
-    /// An administrator has sent a command.
+    /// An administrator has sent a command, so the client keeps its place until it is idle for too long.
     case held
 
     static let countMax = 8
@@ -81,7 +81,7 @@ extension ClientSockets {
                 scheduler.closeLater(connection)
             } else {
                 refuse(connection)
-                // The client may never read the error.
+                // Keep the client listed so that it is closed at the next review, because it may never read the error.
                 reservedClients.append(client)
             }
         }

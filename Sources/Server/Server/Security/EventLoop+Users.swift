@@ -55,7 +55,7 @@ extension EventLoop {
             guard case .reject = route else { return }
             _ = executor.follow(route, command, arguments, reply: connection.reply, session: session)
             if let waiter, withdraw(waiter) { return resume(connection) }
-            // An element may have been popped for it meanwhile, which is pushed back once the client has gone.
+            // An element may have been popped for the client meanwhile, which is pushed back once the client has gone.
             routing.remote.forget(session.pointee.id, now: steadyMilliseconds)
             scheduler.endSuspension(of: connection)
             scheduler.closeAfterReply(connection)

@@ -7,7 +7,7 @@ import A2TLS
 
 /// The progress of a rotation on this node, in FILE.rotation beside the secret.
 struct RotationState {
-    /// Of the last record that was carried out.
+    /// The digest of the last rotation record that was carried out.
     var digest = ""
     /// Nil once the overlap has ended.
     var overlapEndUnixMilliseconds: Int64?

@@ -75,12 +75,14 @@ struct SecretKeeper: Sendable {
         }
     }
 
-    /// The report has no cluster id until the peer thread has decided. A write before that would found a cluster.
+    /// Whether this node has joined a cluster and may write records. The report has no cluster id until the peer thread
+    /// has decided, and a write before that would found a cluster.
     private var isMember: Bool {
         node.cluster.withLock { $0.isMember && $0.clusterID != nil } && !node.isLoading && node.systemGate == nil
     }
 
-    /// An unused cluster of one gives way to a cluster that dials it, which a record would prevent.
+    /// Whether this node is alone and has never had data. It then joins a cluster that dials it, which a stored record
+    /// would prevent.
     private var isUnused: Bool {
         node.memberNodes.count == 1 && !trust.demandsInvitation && node.statistics.counts.frames == 0
             && node.persistence.withLock { $0.keysLoaded == 0 && $0.framesReplayed == 0 }
@@ -124,7 +126,8 @@ struct SecretKeeper: Sendable {
         trust.nodeKeys.formUnion(current.nodeKeys)
         for joiner in joiners { trust.nodeKeys.add(joiner.key, name: joiner.invitation.name) }
         if !trust.nodeKeys.isValid(key.publicKey), isMember {
-            // The secret has admitted a removed node again.
+            // A removed node was admitted again through the peer secret. Its old key stays revoked, so it needs a new
+            // one.
             if trust.nodeKeys.isRevoked(key.publicKey), !node.settings.demandsInvitation,
                 trust.nodeKeys.validKeys(of: node.name).isEmpty
             {

@@ -19,7 +19,8 @@ struct SecretRotator {
         }
     }
 
-    /// Lets the tool refuse a rotation before any node has changed.
+    /// Why this node cannot rotate the secret, or nil. This lets the tool refuse a rotation before any node has
+    /// changed.
     func obstacle(to secret: Rotation.Secret) -> String? {
         let path = node.settings.text(option(of: secret))
         if path.isEmpty || secret == .password && ignoresPasswordFile {
@@ -48,7 +49,8 @@ struct SecretRotator {
         if digest != state.digest,
             let rotation = records.rotation(of: secret), let new = rotation.secret(for: key)
         {
-            // After an absence, this node may have a secret that was withdrawn. The overlap must not extend that one.
+            // After an absence, this node may have a secret that was withdrawn. Install the predecessor first, so that
+            // the overlap does not keep the withdrawn secret valid.
             if let former = rotation.predecessor(for: key), former.digest != state.digest || state.mustEndOverlap {
                 state.overlapEndUnixMilliseconds = 0
                 try replace(secret, at: path, with: former.secret, &state)
@@ -92,7 +94,8 @@ struct SecretRotator {
         if current != new, !current.isEmpty { state.formerSecret = current }
         try state.save()
         if secret == .password {
-            // In this order, no login fails: the tools on this machine read the file.
+            // Accept both passwords before the file changes, so that no login fails: the tools on this machine read the
+            // file.
             node.users.accept(formerPassword: state.formerSecret)
             var settings = node.settings
             settings.set(.requirepass, .text(new), from: .standard)

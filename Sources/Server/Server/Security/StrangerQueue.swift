@@ -24,13 +24,15 @@ struct StrangerQueue<Member> {
     private var members: [Line: ArraySlice<Member>] = [:]
     /// The lines in the order of their turns.
     private var order: ArraySlice<Line> = []
-    /// On the monotonic clock. Each slice moves it ahead by twice its length, so it runs with the clock at half of the time.
+    /// The monotonic time before which no slice begins. Each slice moves it ahead by twice its length, which limits
+    /// this work to half of the thread's time.
     private var paidUntilNanoseconds: Int64 = 0
 
     private static var sliceNanoseconds: Int64 { 500_000 }
     /// Unused time is saved up to this, so that a login on a quiet node never waits.
     private static var savedNanosecondsMax: Int64 { 2_000_000 }
-    /// A slice also lasts long if the process was paused in it, and logins must not wait as long again.
+    /// The longest wait for the next slice. A slice lasts long if the process was paused in it, and logins must not
+    /// wait as long again.
     private static var pauseNanosecondsMax: Int64 { 20_000_000 }
 
     var isEmpty: Bool { order.isEmpty }
@@ -64,7 +66,7 @@ struct StrangerQueue<Member> {
         return now >= paidUntilNanoseconds ? now : nil
     }
 
-    /// Nil ends the slice.
+    /// The next connection to serve. Nil ends the slice, because its time is used up or no connection waits.
     mutating func next(inSliceFrom startNanoseconds: Int64) -> Member? {
         let now = SystemClock.monotonicNanoseconds
         guard now - startNanoseconds < Self.sliceNanoseconds, let line = order.popFirst() else {

@@ -95,7 +95,8 @@ final class Converter {
             if entry.isReturned { return entry.outcome }
             check()
             let bytes = host.keyspaces.callOwner(report.call(to: id))
-            // The report is repeated with its keys. The owner ends the attempt if it hears nothing for long.
+            // Without an answer, send the same report and keys again. The owner ends the attempt if it hears nothing
+            // for long.
             guard let answer = bytes?.withView(OwnerAnswer.init(decoding:)) else {
                 probe("a member repeats its report of a conversion")
                 if faults.contains(.thawsAlone) { node.cluster.keyspaces.setStance(.servesUntilFreeze, on: id) }
@@ -184,7 +185,8 @@ final class Converter {
         if exchange(&source, with: keys) == nil { node.listeners.replicas.add(keys.feed.changes) }
         keys.copyAgain(answer.missing)
         if !answer.missing.isEmpty { report.stage = min(report.stage, .frozen) }
-        // The owner names a missing key only once, so that is noted also while the copy waits.
+        // The missing keys are queued above even while the copy waits for memory, because the owner names each only
+        // once.
         if awaitsMemory { return }
         if state.phase == .frozen, report.stage < .frozen {
             // From now on the commands go to the owner, who holds them.
@@ -192,7 +194,8 @@ final class Converter {
             let generation = node.cluster.keyspaces.generation
             reportFrozen { host.keyspaces.followedGeneration() >= generation }
         }
-        // Each batch takes a round trip, during which the barrier could not be seen.
+        // After the freeze, send no batch until the barrier is passed: each takes a round trip, in which the barrier
+        // could not be checked.
         guard state.phase == .copying || report.stage == .frozen && hasPassed(answer.barrier, in: copied) else {
             return
         }
@@ -235,8 +238,8 @@ final class Converter {
         }
     }
 
-    /// Deletes hidden keys that have arrived after the last cleanup, as those of an expelled copier can. Returns whether
-    /// it is done; otherwise a report is due first.
+    /// Deletes hidden keys that have arrived after the last cleanup, as those of an expelled copier can. Returns false
+    /// if it has stopped early because a report to the owner is due.
     private func sweep(_ partitions: PartitionSet) -> Bool {
         let end = SystemClock.monotonicMilliseconds + 1000
         for partition in partitions.subtracting(swept).array where !faults.contains(.skipsCleanup) {
@@ -246,7 +249,7 @@ final class Converter {
         return true
     }
 
-    /// Returns the keys that have to come again.
+    /// Writes a batch of a RELEASE as CRDT keys. Returns the keys that the owner has to send again.
     private func write(_ batch: CopyBatch) -> [[UInt8]] {
         fail(batch.failure)
         let latest = Stamp(tick: batch.tick, replica: node.replica)
@@ -332,7 +335,8 @@ final class Converter {
         host.announceWrites()
     }
 
-    /// The copiers go first, so that the other holders rarely find a key.
+    /// Deletes the hidden CRDT keys. Each partition's copier goes first, so that its other holders rarely find a key to
+    /// delete.
     private func cleanUp() -> Bool {
         let own = copiers.indices.filter { copiers[$0] == node.id }
         guard own.allSatisfy(deleteHiddenKeys) else { return false }

@@ -133,7 +133,8 @@ final class RunnerPool: Sendable {
 
     // MARK: Threads
 
-    /// One thread stays free for the timers, and one is awake while a keyspace waits.
+    /// Decides whether to start or wake a thread, so that one stays free for the timers, and one is awake while a
+    /// keyspace waits.
     private static func reinforcement(for queue: inout RunQueue) -> Reinforcement {
         let freeCount = queue.threadCount - queue.busyThreadCount
         if freeCount == 0, queue.threadCount < min(queue.slots.count, threadsMax) {
@@ -155,7 +156,8 @@ final class RunnerPool: Sendable {
         }
     }
 
-    /// A new thread waits for its descriptor only if no other can do the work.
+    /// The body of a new thread. If it gets no descriptor for its `WakeUp`, it waits for one only if it is the only
+    /// thread.
     private func begin() {
         while true {
             do throws(SystemError) { return serve(try WakeUp()) } catch {
@@ -192,7 +194,7 @@ final class RunnerPool: Sendable {
         while true {
             let steady = SystemClock.monotonicMilliseconds
             if steady >= tickDueMilliseconds {
-                // The keyspaces have their ticks at these times too.
+                // Align the tick to a multiple of the interval, as the ticks of the keyspaces are.
                 tickDueMilliseconds = (steady / Self.tickMilliseconds + 1) * Self.tickMilliseconds
                 executor.tick()
             }
@@ -206,7 +208,7 @@ final class RunnerPool: Sendable {
         }
     }
 
-    /// Nil makes the thread a sleeper.
+    /// Puts `finished` back and takes the next runner. If none is due, it lists the thread as sleeping and returns nil.
     private func nextTurn(after finished: RunnerSlot?, _ wakeUp: WakeUp, now: Int64) -> Turn? {
         let (turn, reinforcement): (Turn?, Reinforcement) = queue.withLock { queue in
             if let finished { queue.putBack(finished, now: now) } else { queue.sleepers.removeAll { $0 === wakeUp } }

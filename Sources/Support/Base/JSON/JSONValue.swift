@@ -91,7 +91,7 @@ public enum JSONValue: Equatable, Sendable, ExpressibleByDictionaryLiteral {
             return enclosed("{", members.map { (JSONSpelling.quoted($0.name) + ": ", $0.value) }, "}", inlineMax: 12)
         case .number(let number) where number.isFinite:
             var digits = String(fixed: number, decimals: 6)
-            // An exponent ends in significant zeros.
+            // Do not trim a number with an exponent, whose trailing zeros are significant.
             guard digits.contains("."), !digits.contains("e") else { return digits }
             while digits.hasSuffix("0") { digits.removeLast() }
             return digits.hasSuffix(".") ? String(digits.dropLast()) : digits

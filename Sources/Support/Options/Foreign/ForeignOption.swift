@@ -83,7 +83,7 @@ struct ForeignAddress {
 
     init(_ text: String) throws(ValueError) {
         var rest = text[...]
-        // A link without a secret is not encrypted, and one with a secret is, whatever the scheme says.
+        // The scheme is ignored: a link is encrypted if and only if there is a peer secret.
         for scheme in ["http://", "https://"] where rest.hasPrefix(scheme) { rest = rest.dropFirst(scheme.count) }
         if rest.hasSuffix("/") { rest = rest.dropLast() }
         guard let colon = rest.lastIndex(of: ":"), let port = integer(String(rest[colon...].dropFirst())),

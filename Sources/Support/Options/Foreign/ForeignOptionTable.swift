@@ -193,7 +193,8 @@ public enum ForeignOptionTable {
             + ((try? ForeignAddress(port: "50051", boundAs: settings)).map { [(.grpc, $0.text)] } ?? [])
     }
 
-    /// a3.store's launcher lists only gRPC addresses, and counts the gRPC and gossip ports of its nodes up in step.
+    /// Derives the peers' link addresses. a3.store's launcher lists only gRPC addresses, but gives every node the same
+    /// offset between its gRPC and gossip ports.
     @Sendable private static func a3Peers(_ text: String, _ settings: Settings) throws(ValueError) -> [Row.Assignment] {
         guard settings.list(.peer).isEmpty else { return [] }
         let grpcPort = (try? ForeignAddress(settings.text(.grpc)))?.port ?? 50051

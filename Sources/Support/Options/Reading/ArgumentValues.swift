@@ -1,7 +1,7 @@
 /// Typed access to flag values. An invalid value throws a UsageError that names the flag and the value.
 
 extension ParsedArguments {
-    /// Nil if the flag is absent, here and below.
+    /// Nil if the flag is absent, as for the other accessors of a single value.
     public func integer(_ flag: String, in range: ClosedRange<Int>) throws(UsageError) -> Int? {
         guard let text = value(flag) else { return nil }
         guard let number = A2Options.integer(text), range.contains(number) else {

@@ -17,7 +17,7 @@ public struct MemoryShares: Sendable {
 
     private var isExplicit: Bool { settings.integer(.memoryLimit) > 0 }
 
-    /// For all that `maxmemory` does not count, fragmentation included.
+    /// The memory set aside for everything that `maxmemory` does not count, fragmentation included.
     private var overheadBytes: Int { Self.fixedBytes + processBytes / 7 }
 
     /// The highest maxmemory that fits the process. A thirty-second of it stays free for the writes that peers accept at
@@ -86,7 +86,7 @@ public struct MemoryShares: Sendable {
         let neededBytes = Self.limitBytes(forData: maxmemory)
         let lower =
             largestMaxmemoryBytes >> 20 > 0 ? "set maxmemory to at most \(largestMaxmemoryBytes >> 20)mb, or " : ""
-        // A percentage would grow with the limit.
+        // If maxmemory is a percentage, also advise a fixed size, because the percentage would grow with the limit.
         let fixed = if case .text = settings[.maxmemory] { " and a maxmemory of \(maxmemory >> 20)mb" } else { "" }
         return (
             "the data leaves too little room for buffers in a process of \(String(humanBytes: processBytes)): "

@@ -122,7 +122,7 @@ public struct ParsedArguments: Sendable {
             }
             throw usage("unknown flag '\(argument)'; did you mean '-\(letter) \(letters.dropFirst())'?")
         }
-        if letter == "h", !invoked.bareLetterHIsHelp || rest.isEmpty {
+        if letter == "h", !invoked.letterHNamesHost || rest.isEmpty {
             flags.insert("help")
             return
         }

@@ -20,7 +20,8 @@ extension Settings {
 }
 
 extension Settings {
-    /// An option without which `a2 cluster add` and `replace` cannot invite a machine through this node.
+    /// The first unset option that `a2 cluster add` and `replace` need to invite a machine through this node; nil if
+    /// all are set.
     public var missingForInvitations: Option? {
         [.advertise, .peerSecretFile, .peerKeyFile, .passwordFile, .tlsCertFile].first { text($0).isEmpty }
             ?? (integer(.tlsPort) == 0 ? .tlsPort : nil)

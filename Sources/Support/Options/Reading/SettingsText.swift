@@ -25,7 +25,8 @@ extension OptionRow {
 }
 
 extension Option {
-    /// Whether the default value counts as a choice when it is given. Generated files must neither drop nor invent it.
+    /// Whether setting the option to its default value differs from leaving it unset. Generated files must neither drop
+    /// nor add such a setting.
     public var isChoiceWhenGiven: Bool {
         switch self {
         case .httpTLS, .grpcTLS, .maxmemory, .backlogBytes, .peerBufferBytes, .scriptMemoryMax: true

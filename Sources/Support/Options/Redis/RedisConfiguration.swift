@@ -52,7 +52,8 @@ public struct RedisConfiguration: Sendable {
         return notes
     }
 
-    /// With its replicaof, such a node would be a read-only copy of the other, and without it an empty cluster of its own.
+    /// Rejects KeyDB's `active-replica yes`. If its replicaof were obeyed, the node would be a read-only copy of the
+    /// other server, and otherwise an empty cluster of its own.
     private func refuseActiveReplica() throws(SettingsError) {
         guard let line = lines.last(where: { $0.name == "active-replica" }), line.value.lowercased() == "yes" else {
             return
@@ -91,7 +92,7 @@ public struct RedisConfiguration: Sendable {
     private func set(_ option: Option, by line: Line, _ settings: inout Settings) throws(ValueError) {
         var text = line.value
         switch option {
-        // The directory has Redis' own files, and often others.
+        // Use a subdirectory, because Redis' `dir` holds Redis' own files, and often others.
         case .dataDir where line.name == "dir": text = settings.redis.path(of: "a2-data") ?? text
         case .clientOutputBufferLimit: text = try OutputLimits(changing: text, from: settings.outputLimits).description
         case .peer: text = (settings.list(.peer) + line.words).joined(separator: " ")
@@ -105,7 +106,7 @@ public struct RedisConfiguration: Sendable {
         switch line.name {
         case "user": settings.redis.users.append("user " + line.value)
         case "io-threads", "server-threads":
-            // Redis' default of 1 is no wish for a single thread.
+            // 1 is Redis' default, so it is not taken as a request for a single thread.
             let count = try Option.threads.row.parse(line.value)
             if count != .integer(1) { settings.offer(count, for: .threads, from: line.source) }
         case "save" where !line.value.isEmpty:

@@ -30,7 +30,7 @@ public struct CommandFlag: Sendable {
     /// The flag's heading in help.
     public let section: String
     public let summary: String
-    /// For a letter that takes no value in another program.
+    /// Advice for the error when the value is missing, for a letter that takes no value in another program.
     private(set) var adviceWithoutValue: String?
 
     public init(
@@ -147,14 +147,14 @@ public struct Subcommand: Sendable {
 
     /// Including inherited flags and --help.
     public var allFlags: [CommandFlag] {
-        flags + inheritedFlags + [CommandFlag("help", letter: bareLetterHIsHelp ? nil : "h", "Show help and exit.")]
+        flags + inheritedFlags + [CommandFlag("help", letter: letterHNamesHost ? nil : "h", "Show help and exit.")]
     }
 
     /// `bench converge`.
     public var path: String { (parentName.map { $0 + " " } ?? "") + name }
 
     /// Whether `-h VALUE` names a host, as in Redis' tools; a `-h` at the very end asks for help all the same.
-    public var bareLetterHIsHelp: Bool { (flags + inheritedFlags).contains { $0.letter == "h" } }
+    public var letterHNamesHost: Bool { (flags + inheritedFlags).contains { $0.letter == "h" } }
 
     func flag(named name: String) -> CommandFlag? { allFlags.first { $0.name == name || $0.aliases.contains(name) } }
 

@@ -35,7 +35,7 @@ public enum SharedFlags {
             "password-file", value: "FILE", section: "Connection", "File whose first line is the password."),
     ]
 
-    /// Each of them implies the first.
+    /// The TLS flags. Each of them implies the first, --tls.
     public static func encryption(keyAliases: [String] = []) -> [CommandFlag] {
         [
             CommandFlag(

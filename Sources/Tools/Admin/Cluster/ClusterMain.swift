@@ -6,7 +6,7 @@ import A2RESPClient
 import A2ToolSupport
 
 public enum ClusterMain {
-    /// The node first dials each of its peers once more.
+    /// The timeout is long, because the node first dials each of its peers once more.
     private static let waitMillisecondsMax: Int64 = 30_000
 
     public static func run(_ arguments: ParsedArguments) -> Int32 {

@@ -33,7 +33,7 @@ enum InvitationVerbs {
                 throw UsageError("--zone: \(error)")
             }
         }
-        // This fails for a name that was never removed.
+        // Readmit the name in case it was removed before. Otherwise the reply is an error, which is ignored.
         _ = try NodeAccess.connect(host.endpoint, tool: "cluster").call("A2.ADMIT", name)
         return try invite(name, identity: identity, host: host, survey: survey, tool: tool)
     }
@@ -176,7 +176,8 @@ private struct InvitingNode {
         Endpoint(host: try Endpoint(uri: settings.text(.advertise)).host, port: endpoint.port)
     }
 
-    /// With the members in its file, this node can rejoin by itself after the loss of its data directory.
+    /// Writes the members to this node's configuration file, so that it can rejoin by itself after the loss of its data
+    /// directory.
     func list(peers: [String]) throws {
         var changed = settings
         changed.set(.peer, .list(peers), from: .configSet)

@@ -16,7 +16,7 @@ struct SurveyedMember {
     let region: String
     let peerAddress: String
     let endpoint: Endpoint?
-    /// Nil if it could not even be tried.
+    /// The result of querying the member; nil if that could not even be tried.
     fileprivate let node: NodeReading?
 
     /// Nil unless it has answered, at its address or through a peer.
@@ -76,7 +76,7 @@ struct MemberSurvey {
         return found
     }
 
-    /// The entries for this member at the members that answer.
+    /// The entries that the other answering members have for `member` in their lists of peers.
     func reports(on member: SurveyedMember) -> [PeerReading] {
         members.filter { $0.id != member.id }.compactMap { $0.peers.last { $0.id == member.id } }
     }

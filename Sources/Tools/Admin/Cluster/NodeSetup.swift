@@ -46,7 +46,7 @@ struct NodeSetup {
         set(.port, .integer(0))
         fill(.bind, .list(["*", "-::*"]))
         openMetricsPort()
-        // An address alone is no choice to send passwords in plain text.
+        // Setting an HTTP address is no consent to passwords in plain text, so that port takes no commands by default.
         if settings.source(of: .httpTLS) == .standard { fill(.httpCommands, .flag(false)) }
         do { try settings.requireChoiceOfEncryption() } catch { throw UsageError(error.description) }
         fill(.dataDir, .text(stateDirectory + "/a2-data"))
@@ -167,7 +167,7 @@ struct NodeSetup {
 
     var metricsEndpoint: Endpoint? { settings.text(.http).isEmpty ? nil : try? Endpoint(uri: settings.text(.http)) }
 
-    /// The default connection of the written file.
+    /// The endpoint that the tools use by default with the configuration file that was written.
     func localEndpoint() throws -> Endpoint {
         try NamedNodes.load(["A2_CONFIG": configurationPath]).defaultEndpoint()
     }
@@ -256,7 +256,7 @@ struct NodeSetup {
             """
     }
 
-    /// The key of the root CA ends with this call.
+    /// Generates the secrets of a new cluster. The private key of the root CA is discarded when this call returns.
     func newSecrets(password: String?) throws(ToolFailure) -> [ClusterFile: String] {
         var keys = NodeKeyList()
         keys.add(publicKey, name: settings.text(.name))

@@ -204,7 +204,7 @@ enum RemoveVerb {
                 + "to no other member will be lost, and so will all later ones if it still runs behind a network "
                 + "partition. If only its disk is intact, start it instead.",
             question: "Remove it?")
-        // The question may have been open for a long time.
+        // Survey again, because the operator may have taken a long time to confirm.
         let witness = try surveyOnceGivenUp(member, MemberSurvey(survey.first.endpoint ?? Endpoint()), tool).first
         let options = (tool.has("force") ? ["FORCE"] : []) + (tool.has("stopped") ? ["DEAD"] : [])
         _ = try connect(witness).ask("A2.RETIRE", "\(member.id)")

@@ -29,7 +29,7 @@ enum RotateVerb {
         }
         let keys = try recipients(records.nodeKeys, members: session.members.map(\.name), tool)
         try check(secret, session, tool)
-        // No node's clock is before 0.
+        // Without an overlap, its end is 0, which has passed on every node's clock.
         var rotation = Rotation(overlapEndUnixMilliseconds: overlap > .zero ? now + Int64(overlap.milliseconds) : 0)
         if overlap > .zero, let record = records.fields[secret.field] { rotation.setPredecessor(record) }
         let text = try fill(&rotation, with: secret, for: keys)
@@ -88,7 +88,8 @@ enum RotateVerb {
         throw UsageError("this is not the machine of that node, so you need a copy of the result: add --output FILE")
     }
 
-    /// Returns what clients need. The key of a new root CA ends with this call.
+    /// Generates the secret, encrypts it for each key, and returns the part that clients need. The private key of a new
+    /// root CA is discarded when this call returns.
     private static func fill(_ rotation: inout Rotation, with secret: Rotation.Secret, for keys: [PublicKey]) throws
         -> String
     {

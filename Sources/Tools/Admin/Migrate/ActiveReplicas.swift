@@ -13,7 +13,7 @@ struct ActiveReplicas {
 
     private static let keysShownMax = 20
 
-    /// Nil for any other source.
+    /// Returns nil unless the source is an active replica.
     init?(_ source: LiveRedis, _ tool: Tool) throws {
         let named = source.connections[0]
         guard try SourceServer(named).isActiveReplica() else { return nil }
@@ -53,7 +53,8 @@ struct ActiveReplicas {
         return []
     }
 
-    /// Without the keys that are being written.
+    /// Returns a line for each key that differs between the source and its peer, except the keys that are being
+    /// written.
     private func differences() throws -> [String] {
         var peer = try LiveRedis(peers[0], ImportRules(tool), tool)
         peer.databases = source.databases

@@ -25,7 +25,8 @@ struct FollowingNode {
         self.sources = sources
     }
 
-    /// Throws if the node has stopped following, or has had no link since `linkedMilliseconds` for too long.
+    /// Reads the state of each shard, and sets `linkedMilliseconds` to the current time if the node's link has no
+    /// error. Throws if the node has stopped following, or if `linkedMilliseconds` is too long ago.
     private func shards(_ linkedMilliseconds: inout Int64) throws -> [Shard] {
         let info = try connection.info("replication")
         guard let failure = info["a2_source_failure"] else {

@@ -113,7 +113,8 @@ private struct MigrationRun {
         }
         guard status.number("node") != target.survey.first.id else { return }
         let runner = target.survey.members.first { $0.id == status.number("node") }
-        // Two nodes must never run one switch.
+        // Refuses to take over while the node that runs the move is a member, because two nodes must never run one
+        // switch.
         if let runner {
             throw ToolFailure.refused(
                 "\(runner.name) runs this move: name it with --into. If it is lost, run a2 cluster remove first")
@@ -198,13 +199,13 @@ private struct MigrationRun {
         return end
     }
 
-    /// The next source may need another login, or none.
+    /// Clears the source's credentials on all members, because a later source may need other credentials or none.
     private func forgetLogin() throws {
         let password = source.endpoint.password == nil ? [] : ["masterauth", "", "masteruser", ""]
         try target.configureAll(password + (source.endpoint.scheme == .encrypted ? ["tls-replication", "no"] : []))
     }
 
-    /// Returns whether there are any.
+    /// Prints the clients that still connect directly to the source, and returns whether there are any.
     @discardableResult
     private func listDirectClients(of server: LiveRedis) throws -> Bool {
         let servers = try server.connections + (ActiveReplicas(server, tool)?.peers ?? [])
@@ -247,7 +248,7 @@ private struct MigrationRun {
                 + "until you send it REPLICAOF NO ONE")
     }
 
-    /// The keyspaces that the move has dropped adopt their keys again after a cancellation.
+    /// After a cancellation, waits until the strong keyspaces that the move had dropped have adopted their keys again.
     private func awaitKeyspaces(_ former: [KeyspaceDefinition]) throws {
         let end = SystemClock.monotonicMilliseconds + Self.restorationMillisecondsMax
         while !former.isEmpty {
@@ -297,7 +298,7 @@ private struct MigrationRun {
         for round in 0..<6 where !diff.differences.isEmpty {
             let changed = try diff.recheck(server, copy) {
                 try node.catchUp(withinMilliseconds: 600_000)
-                // On spread data, a key is read at its home, which may be behind the follower.
+                // On spread data, a key is read at its home, which may lag behind the node that follows the source.
                 MigrationHost.sleep(milliseconds: round * round * 10)
             }
             changing.formUnion(changed)

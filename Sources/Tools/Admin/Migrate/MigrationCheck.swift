@@ -83,7 +83,7 @@ struct MigrationCheck {
         }
         if status.phase == nil, !source.databases.isWhole { try checkLibraries() }
         try checkUsers()
-        // Reading keys has left the other connection in any database.
+        // Uses a new connection, because reading keys has left the existing one in an arbitrary database.
         let indexes = try SourceIndexes(
             NodeAccess.connect(source.connections[0].endpoint, tool: "migrate"), databases: source.databases)
         for obstacle in indexes.obstacles { report(obstacle: obstacle) }
@@ -210,7 +210,8 @@ struct MigrationCheck {
         }
     }
 
-    /// The nodes have noted all that they have forwarded, so later runs need no sample.
+    /// Samples the source with MONITOR. Once a move is under way the default is not to sample, because the nodes have
+    /// recorded the commands that they forward.
     private func readWorkload() throws -> WorkloadSummary {
         let seconds =
             try tool.arguments.integer("watch", in: 0...86_400) ?? (status.phase == nil ? Self.watchSecondsDefault : 0)
@@ -270,7 +271,8 @@ struct MigrationCheck {
         }
     }
 
-    /// `--strong auto` takes no decision that costs availability beyond the keys themselves.
+    /// Accepts the keyspaces that `--strong auto` proposes. Reports an obstacle instead if the need is not proven, or
+    /// if they would cost more availability than that of the affected keys.
     private mutating func accept(_ proposed: [KeyspaceDefinition], isProven: Bool) {
         let new = proposed.filter { !strong.keyspaces.contains($0) }
         let options = proposed.map(\.strongOption).joined(separator: " ")
@@ -293,7 +295,7 @@ struct MigrationCheck {
         strong.keyspaces = proposed
     }
 
-    /// One node alone has no conflicts.
+    /// Whether the finding prevents the move. A cluster of one node has no conflicts, so fewer findings count there.
     private func isObstacle(_ finding: WorkloadVerdict.Finding) -> Bool {
         if strong.proposals == .accept { return false }
         return finding.isSplit

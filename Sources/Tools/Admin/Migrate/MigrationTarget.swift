@@ -16,7 +16,7 @@ struct MigrationStatus {
     /// Nil unless a move is under way.
     var phase: MigrationState.Phase? { MigrationState.Phase(rawValue: self["phase"]) }
     var subject: String { "\(self["source"]) \(self["databases"])" }
-    /// A switch in either direction, or a cancellation, has not ended.
+    /// Whether a switch (in either direction) or a cancellation is in progress.
     var isChanging: Bool { phase != nil && (phase != .forwarding || number("busy") == 1) }
 
     subscript(name: String) -> String { reply[name]?.text ?? "" }
@@ -56,7 +56,7 @@ struct MigrationTarget {
 
     func status() throws -> MigrationStatus { MigrationStatus(reply: try connection.ask("A2.MIGRATION", "STATUS")) }
 
-    /// Of this node, and of the members that are linked to it.
+    /// The migration status of this node, and of each member that is linked to it.
     func statuses() throws -> [MigrationStatus] {
         let linked = survey.first.peers.filter(\.isConnected).map(\.id)
         return try [status()]
@@ -114,12 +114,13 @@ struct MigrationTarget {
         return try status()
     }
 
-    /// The node itself can count neither the keys of other nodes nor the latest strong ones.
+    /// Throws if a target database has keys. The tool checks this, because the node itself can count neither the keys
+    /// of other nodes nor the latest strong keys.
     func requireEmpty(_ databases: DatabaseMap) throws {
         if let obstacle = try existingKeys(in: databases) { throw ToolFailure.refused(obstacle) }
     }
 
-    /// Nil if the databases are empty.
+    /// Returns a message about the first target database that has keys; nil if all are empty.
     func existingKeys(in databases: DatabaseMap) throws -> String? {
         let client = try NodeAccess.connect(connection.endpoint, tool: "migrate")
         try client.requestWholeKeyspace()

@@ -7,7 +7,7 @@ import A2RESPClient
 struct WorkloadVerdict {
     struct Finding {
         let use: WorkloadSummary.Use
-        /// A keyspace that has only some of its keys would make it fail.
+        /// A strong keyspace covers only some of the keys that are used together, which would make this use fail.
         let isSplit: Bool
 
         var text: String {
@@ -43,7 +43,7 @@ struct WorkloadVerdict {
         findings = uses.filter { needsCure($0, under: keyspaces) }.map {
             Finding(use: $0, isSplit: $0.isSplit(by: keyspaces))
         }
-        // A new keyspace may split a further group.
+        // Repeats, because a proposed keyspace may cover only part of another group of keys that are used together.
         while let use = uses.first(where: { needsCure($0, under: proposals) }) {
             let common = WorkloadSummary.commonPrefix(use.prefixes.map(WorkloadSummary.family))
             // The option is pasted into a shell, and a client has chosen these bytes.

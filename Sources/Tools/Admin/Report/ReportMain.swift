@@ -10,7 +10,8 @@ import A2RESPClient
 import A2ToolSupport
 
 public enum ReportMain {
-    /// INFO errorstats is left out, because a script can make a value the code of its error.
+    /// INFO errorstats is left out, because a script can use a stored value as its error code, which would leak the
+    /// value.
     private static let questions: KeyValuePairs<String, String> = [
         "report": "A2.REPORT", "peers": PeerReading.command, "history": "A2.HISTORY", "keyspaces": "A2.KEYSPACE LIST",
         "placement": "A2.PLACEMENT", "metrics": "A2.METRICS", "info-crdt": "INFO crdt",

@@ -29,7 +29,7 @@ final class ChaosClient {
     }
 
     static let rateKey = LedgerKey.prefix + "rate"
-    /// All nodes share a budget with the tag {a2}, and only its holders share any other.
+    /// Even budgets have the tag {a2}, whose partition all nodes hold. Odd ones are shared only by their holders.
     static func budgetKey(_ number: Int) -> String {
         LedgerKey.prefix + (number % 2 == 0 ? "{a2}" : "") + "budget:\(number)"
     }
@@ -38,7 +38,7 @@ final class ChaosClient {
     private let role: Role
     private let board: ChaosBoard
     private let session: ChaosSession
-    /// By slot, to the other nodes of the region.
+    /// Sessions to the other nodes of the region, each with its `ChaosSlot` number.
     private let neighbours: [(slot: Int, session: ChaosSession)]
     private var random: SeededRandom
     /// Acknowledged elements of this client. No other client removes them.

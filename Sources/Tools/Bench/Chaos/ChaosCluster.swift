@@ -33,18 +33,18 @@ final class ChaosCluster {
 
     enum Change {
         case joining(Member)
-        /// How often it had rejoined when it was asked to leave.
+        /// `rejoinCount` is how often the member had rejoined the cluster before it was asked to leave.
         case leaving(Member, rejoinCount: Int)
     }
 
     let layout: LocalCluster.Layout
     let slots: [ChaosSlot]
     let processes: NodeProcesses
-    /// With one that is joining or leaving.
+    /// The current members, including a node that is joining or leaving.
     private(set) var members: [Member] = [] {
         didSet { board.occupiedSlots.withLock { [members] in if $0 != nil { $0 = Set(members.map(\.slot)) } } }
     }
-    /// One at a time. It stays in progress during the following faults.
+    /// The join or leave in progress, if any. There is at most one, and it continues during later faults.
     private(set) var change: Change?
     /// The last node id that each slot had.
     private(set) var nodeIDs: [Int]
@@ -132,7 +132,7 @@ final class ChaosCluster {
 
     func members(inRegion region: Int) -> [Member] { members.filter { slots[$0.slot].region == region } }
 
-    /// Without one that is joining or leaving.
+    /// The members, except a node that is joining or leaving.
     var steadyMembers: [Member] {
         switch change {
         case .joining(let member), .leaving(let member, _): members.filter { $0 != member }
@@ -198,7 +198,7 @@ final class ChaosCluster {
         for member in steadyMembers { try ask(member, [["A2.READY"]]) }
     }
 
-    /// Until every node follows the plan of all founders, and has finished its moves.
+    /// Waits until every node follows the placement plan that includes all founders, and has finished its moves.
     func waitUntilPlaced() throws(ToolFailure) {
         for member in members {
             try wait(patienceFactor: Self.changePatienceFactor) { () throws(ToolFailure) in
@@ -211,7 +211,8 @@ final class ChaosCluster {
         }
     }
 
-    /// Anti-entropy repairs a divergence, which would hide it. A node counts them only until its process ends.
+    /// Reports a violation if the member has counted diverged keys or forks. Anti-entropy repairs them, so only the
+    /// counters show them, and these are lost when the process ends.
     func checkCounters(of member: Member) throws(ToolFailure) {
         let info = try readInfo(of: member)
         for name in ["a2_keys_diverged", "a2_forks"] where (info.integer(name) ?? 0) > 0 {
@@ -289,7 +290,7 @@ final class ChaosCluster {
         try ask(member, [["A2.LEAVE"]])
     }
 
-    /// The replica id does not show this, because a node can get its former one again.
+    /// Counts the rejoins in the node's log. Its replica id does not show them, because it can get its former id again.
     private func rejoinCount(of member: Member) -> Int {
         processes.logLines(of: "\(member.id)").count { $0.contains("it had left the cluster and rejoins") }
     }
@@ -298,7 +299,7 @@ final class ChaosCluster {
         try wait(patienceFactor: Self.changePatienceFactor) { () throws(ToolFailure) in try advanceChange() }
     }
 
-    /// Returns what the change still waits for. Stops a node that has left.
+    /// Returns what the join or leave still waits for; nil if none is in progress any more. Stops a node that has left.
     @discardableResult
     func advanceChange() throws(ToolFailure) -> String? {
         switch change {

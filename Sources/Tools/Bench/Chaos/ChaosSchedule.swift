@@ -48,7 +48,8 @@ final class ChaosSchedule {
 
     var hasUsedEveryFault: Bool { faults.allSatisfy { fault in events.contains { $0.fault == fault } } }
 
-    /// No node can leave while a member is away, so the later rounds do not change the membership.
+    /// Stops a redundant member for good, and runs further rounds. These have no joins or leaves, because no node can
+    /// leave while a member is away.
     func loseMember() throws(ToolFailure) {
         try cluster.finishChange()
         try cluster.waitUntilPlaced()
@@ -188,7 +189,7 @@ final class ChaosSchedule {
         return false
     }
 
-    /// Returns the number of values that are on disk soon afterwards.
+    /// Lowers the victims' memory limit, and returns the number of values in their tiers half a second later.
     private func exhaustMemory(of victims: [Member]) throws(ToolFailure) -> Int64 {
         try setMemory(of: victims, "64kb")
         try cluster.pause(milliseconds: 500)
@@ -206,7 +207,7 @@ final class ChaosSchedule {
             for other in cluster.members where victims.contains(other) != victims.contains(member) {
                 try cluster.wait { () throws(ToolFailure) in
                     let outcome = cluster.session(member).run([["A2.LINK", "\(other.id)"] + state])
-                    // The node may not know a joiner yet, or a leaver any more.
+                    // The member may not know a joining node yet, or may have forgotten a leaving one.
                     if case .refused = outcome, outcome.problem == "ERR no such peer" { return nil }
                     return outcome.problem.map { "node \(member.id) fails A2.LINK: \($0)" }
                 }

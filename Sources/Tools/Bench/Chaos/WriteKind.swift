@@ -10,7 +10,7 @@ enum WriteKind: String, CaseIterable, Sendable {
     case sortedSet = "sorted-set"
     case scoreCounter = "score-counter"
 
-    /// The others have clients of their own.
+    /// All kinds except `quorum` and `user`, which have clients of their own.
     static let ordinary = allCases.filter { $0 != .quorum && $0 != .user }
 }
 
@@ -42,11 +42,11 @@ struct LedgerKey: Hashable, Sendable {
 
     var name: String { "\(Self.prefix){\(kind.rawValue):\(group)}" }
     private var counterName: String { name + ":count" }
-    /// Without a tag, so that reading them is a command across slots.
+    /// The names have no hash tag, so that one command which reads several of them spans slots.
     private func stringName(_ element: Int) -> String { "\(Self.prefix)string:\(element)" }
     private var firstElement: Int { group / Self.generationGroups * Self.generationElements }
 
-    /// With `pads`, the elements of half the keys get leading zeros, so that a tier takes these keys.
+    /// With `pads`, the elements of half the keys get leading zeros, which makes these keys large enough for the tier.
     private func text(of element: Int, pads: Bool) -> String {
         // The reads of the other kinds name their elements.
         let isListed = ![.user, .quorum, .hyperloglog].contains(kind)

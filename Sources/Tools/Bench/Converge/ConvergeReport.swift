@@ -10,7 +10,7 @@ struct ConvergeReport {
     var resolutionMicroseconds: Int64 = 0
     var outcomes: [PartitionDriver.Outcome] = []
     var peak = ConvergeConnections.Backlog()
-    /// Nil: not in time.
+    /// The time from the end of the load until all nodes were equal; nil if they did not converge in time.
     var drainSeconds: Double?
     var drainStepSeconds = 0.0
     var bytesSent: Int64 = 0

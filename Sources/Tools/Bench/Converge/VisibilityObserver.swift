@@ -28,7 +28,7 @@ final class VisibilityObserver: Sendable {
     /// The node ids on each side of the active network partition. No pair is measured across it.
     private let partition = Mutex<(left: [Int], right: [Int])?>(nil)
     private let pairs: Mutex<[Pair]>
-    /// Between two polls of one node.
+    /// The times between two consecutive polls of one node.
     private let gaps = Mutex(Histogram())
 
     init(_ nodes: [ConvergeNode], prefix: String, stepSeconds: Double) {

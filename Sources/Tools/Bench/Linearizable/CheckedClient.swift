@@ -127,7 +127,7 @@ final class CheckedClient {
         } else {
             if code != "UNCERTAIN" { setup.recorder.recordUnexpected(reply.errorText ?? "\(object.kind): \(reply)") }
             record(operation, .unknown)
-            // If the pop's reply arrives after the node has answered UNCERTAIN, it puts the element back.
+            // If the pop's reply reaches the node after it has answered UNCERTAIN, the node pushes the element back.
             if operation == .pop { record(.putBack, .unknown) }
         }
         return false

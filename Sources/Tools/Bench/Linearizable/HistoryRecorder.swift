@@ -30,7 +30,7 @@ final class HistoryRecorder: Sendable {
     enum Admission { case admitted, busy, retired }
 
     static let openCallsMax = 6
-    /// An object with this many gets no more.
+    /// An object with this many calls of unknown outcome gets no further calls.
     private static let unknownCallsMax = 3
     private static let callsMax = 1000
 
@@ -41,7 +41,7 @@ final class HistoryRecorder: Sendable {
 
     func uniqueValue() -> Int64 { lastValue.add(1, ordering: .relaxed).newValue }
 
-    /// Takes a place at an object of this kind, until `end`.
+    /// Chooses an object of this kind that has room for another open call, or a new one. The call is open until `end`.
     func begin(_ kind: ObjectKind) -> ObjectID {
         shared.withLock { contents in
             let free = contents.live.firstIndex {

@@ -121,7 +121,7 @@ struct LinearizableVerb {
         return 0
     }
 
-    /// The failure, unlike an exit, stops the local nodes and drops the keyspace.
+    /// Throws if a signal has arrived. Unlike exiting, throwing stops the local nodes and drops the keyspace.
     func checkInterruption() throws(ToolFailure) {
         guard let signal = interruption?.next(), signal != 0 else { return }
         throw ToolFailure(128 + signal, "interrupted before the verdict")

@@ -6,7 +6,7 @@ import A2ToolSupport
 
 struct ApplicationWorkload: Sendable {
     let name: String
-    /// Flags that the user's own replace.
+    /// Default values of flags, which apply unless the user gives the same flag.
     let defaults: [(name: String, value: String)]
     let requests: [(name: String, weight: Int, line: String)]
     /// How often the first request is sent for each key before the measurement, so that reads find data.

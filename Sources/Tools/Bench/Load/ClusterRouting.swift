@@ -42,7 +42,7 @@ extension LoadPlan {
 }
 
 extension CommandTemplate {
-    /// Counted over all commands of the sequence.
+    /// The index of the first key, counting the arguments of all commands of the sequence; nil if there is no key.
     fileprivate func keyPosition(asking connection: ControlConnection) throws(ToolFailure) -> Int? {
         var passed = 0
         for arguments in commands where !isInline {

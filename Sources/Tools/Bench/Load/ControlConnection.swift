@@ -33,7 +33,7 @@ final class ControlConnection {
         }
     }
 
-    /// Takes this node's end of its links with another node UP or BLOCK.
+    /// Sends A2.LINK to set this node's end of its links with another node to `state`, which is UP or BLOCK.
     func setLink(to nodeID: Int, _ state: String) throws(ToolFailure) {
         guard let error = try call("A2.LINK", "\(nodeID)", state).errorText else { return }
         throw ToolFailure(1, "\(target.name): A2.LINK \(nodeID) \(state): \(error)")

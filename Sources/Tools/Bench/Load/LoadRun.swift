@@ -5,7 +5,7 @@ import A2OS
 import A2RESPClient
 import A2ToolSupport
 
-/// Ctrl-C and SIGTERM, once for the whole process; before any thread starts.
+/// Intercepts Ctrl-C and SIGTERM. Create it once per process, before any thread starts.
 final class StopSignals: Sendable {
     private let descriptor: Int32
 

@@ -89,7 +89,7 @@ struct RunVerb {
         var tests: [CatalogTest] = []
         for test in CatalogTest.all {
             guard options.tests.isEmpty ? test.isDefault : options.tests.contains(test.name) else { continue }
-            // Its ten keys are in different slots.
+            // The ten keys of the MSET test are in different slots.
             if options.routesBySlot, options.tests.isEmpty, test.name == "mset" { continue }
             if let first = test.preparation, !tests.contains(where: { $0.name == first }) {
                 tests += CatalogTest.named(first)
@@ -238,7 +238,7 @@ struct RunVerb {
 
     // MARK: Idle
 
-    /// Connections and nothing else, until the user ends the run.
+    /// Opens the connections and sends no requests, until the user ends the run.
     private func idle() throws(ToolFailure) -> Int32 {
         var connections: [ControlConnection] = []
         _ = ProcessFacts.raiseDescriptorLimit(to: options.clientCount * 2 + 64)

@@ -48,7 +48,7 @@ struct ServerFacts: Sendable {
         return information
     }
 
-    /// Those that have caused a warning.
+    /// The servers that have been warned about for not being release builds, so that each is reported once.
     private static let slowServers = Guarded<Set<String>>([])
 
     private static func info(_ connection: ControlConnection) throws(ToolFailure) -> ReplyValue {

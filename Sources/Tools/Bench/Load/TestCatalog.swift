@@ -9,7 +9,7 @@ public struct CatalogTest: Sendable {
     public let template: CommandTemplate
     /// A test to run beforehand if this one is first, so that there is data to read.
     public let preparation: String?
-    /// In the list that runs when no test is named.
+    /// Whether the test runs when no test is named.
     public let isDefault: Bool
 
     private init(_ name: String, _ title: String, _ words: String, preparation: String? = nil, isDefault: Bool = true) {

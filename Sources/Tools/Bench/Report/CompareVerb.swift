@@ -208,13 +208,13 @@ struct BenchFile {
         }
     }
 
-    /// By interval, without short final ones.
+    /// The metric's value in each interval of the run, leaving out short final intervals.
     private static func samples(_ run: JSONValue, _ metric: BenchMetric) -> [Double] {
         guard case .list(let series)? = run["series"] else { return [] }
         let field: String
         switch metric {
         case .requestsPerSecond: field = "rps"
-        // The mean borrows the noise of the median, and CPU time that of the rate.
+        // The average latency uses the noise of the median, and CPU time uses that of the request rate.
         case .average, .percentile(50): field = "p50_us"
         case .percentile(95), .percentile(99): field = "p99_us"
         case .percentile(99.9): field = "p999_us"

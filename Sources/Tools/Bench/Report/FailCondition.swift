@@ -24,9 +24,9 @@ public struct FailCondition: Sendable, Equatable {
     public let text: String
     let metric: BenchMetric
     let comparison: Comparison
-    /// In the metric's unit; a share of the earlier value when `isChange`.
+    /// The limit, in the metric's unit, or as a fraction of the earlier run's value if `isChange`.
     let bound: Double
-    /// A percentage of change between two runs.
+    /// Whether the condition limits the relative change between two runs instead of an absolute value.
     let isChange: Bool
 
     public init?(_ text: String) {

@@ -7,7 +7,7 @@ struct LiveLine {
     let isShown: Bool
     private var width = 0
 
-    /// Only where a user can see it: standard error is a terminal, and CI has none.
+    /// The line is shown only if standard error is a terminal, TERM is not "dumb", and CI is not set.
     init(environment: [String: String] = Environment.all) {
         let isDumb = environment["TERM"] == "dumb" || environment["CI"]?.isEmpty == false
         isShown = Terminal.isTerminal(2) && !isDumb

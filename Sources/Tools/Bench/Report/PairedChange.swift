@@ -8,7 +8,7 @@ import A2OS
 struct PairedChange {
     /// B over A.
     let ratio: Double
-    /// Half of the 95% interval, as a logarithm.
+    /// Half the width of the 95% confidence interval of the logarithm of `ratio`.
     private let spread: Double
 
     /// Nil with fewer than two rounds that measured something.
@@ -27,7 +27,7 @@ struct PairedChange {
         degrees <= 6 ? [12.71, 4.30, 3.18, 2.78, 2.57, 2.45][degrees - 1] : 1.96 + 2.8 / Double(degrees)
     }
 
-    /// In the units of `ratio`.
+    /// Half the width of the 95% confidence interval, in the units of `ratio`.
     var noise: Double { ratio * Math.sinh(min(spread, 10)) }
 
     func counts(threshold: Double) -> Bool { abs(Math.log(ratio)) > spread && abs(ratio - 1) > threshold }

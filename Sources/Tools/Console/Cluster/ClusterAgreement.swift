@@ -45,7 +45,7 @@ struct AgreementLook: Equatable {
 
     var heldVersions: [VersionVector] { versions.indices.filter { !nonHolders.contains($0) }.map { versions[$0] } }
 
-    /// Writes in flight cannot explain a difference then.
+    /// Whether all holders have the same version vector, so that writes in flight cannot explain a difference.
     var hasEqualVersions: Bool {
         let held = heldVersions
         return held.allSatisfy { $0 == held.first }

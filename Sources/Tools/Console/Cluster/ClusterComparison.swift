@@ -10,7 +10,7 @@ final class ClusterComparison {
         var partitionsMax = 32
         var bucketsPerPartitionMax = 8
         var keysMax = 100
-        /// Samples of a key that stays undecided.
+        /// The maximum number of samples of a key that stays undecided.
         var roundsMax = 3
 
         static let all = Bounds(
@@ -192,7 +192,7 @@ final class ClusterComparison {
         }
     }
 
-    /// Nil: fewer than two are left.
+    /// Samples all partitions on the compared nodes. Nil if fewer than two nodes still answer.
     private func partitions() -> PartitionLooks? {
         let replies = ask([Self.partitionsRequest])
         return places.count > 1 ? Self.partitionLooks(replies.map { $0[0] }) : nil
@@ -212,7 +212,7 @@ final class ClusterComparison {
             nonHolders: Set(replies.indices.filter { replies[$0].isNull }))
     }
 
-    /// The buckets to examine, and the partitions that have more.
+    /// The differing buckets to examine, and in `cut` the partitions that have more of them than the limit.
     private func differingBuckets(of partitions: [Int]) -> (buckets: [Bucket], cut: [Int]) {
         guard !partitions.isEmpty, places.count > 1 else { return ([], []) }
         let replies = ask(partitions.map { Self.request("\($0)", "BUCKETS") })

@@ -20,7 +20,7 @@ extension ClusterReading {
         nodes.contains { $0.peers.contains { $0.outgoing != .up || $0.incoming != .up } }
     }
 
-    /// In one direction at least.
+    /// Whether the link between two nodes is down in at least one direction.
     private func isCut(_ node: Int, _ other: Int) -> Bool {
         link(reader: node, writer: other).isCut || link(reader: other, writer: node).isCut
     }
@@ -34,7 +34,7 @@ extension ClusterReading {
         nodes.indices.filter { $0 != node }.compactMap { link(reader: $0, writer: node).silentMilliseconds }.min()
     }
 
-    /// With only two nodes, neither can be blamed.
+    /// Marks each node that has no link with most of the others as cut off. With only two nodes, neither can be blamed.
     mutating func markCutOff() {
         guard hasImpairedLinks else { return }
         let reached = reached
@@ -61,7 +61,8 @@ extension ClusterReading {
         return cuts
     }
 
-    /// Prefers the node's own reason, unless that only says that the peer refuses it.
+    /// Why two nodes have no link. Prefers the reason that `node` gives, unless that only says that the peer refuses
+    /// it.
     private func reason(_ node: Int, _ other: Int) -> String? {
         let reasons = [(node, other), (other, node)].compactMap { near, far in
             nodes[near].peers.first { $0.id == nodes[far].id }?.reason

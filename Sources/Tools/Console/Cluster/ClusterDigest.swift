@@ -20,7 +20,7 @@ struct DigestReading: Equatable {
     struct Node: Equatable {
         /// The node's index in the reading.
         var index: Int
-        /// Over everything, 32 hexadecimal digits.
+        /// The digest of all the node's data, as 32 hexadecimal digits.
         var root: String
     }
 
@@ -35,16 +35,16 @@ struct DigestReading: Equatable {
     /// Differing keys not listed, and differing partitions not examined.
     var keysOmitted = 0
     var partitionsOmitted = 0
-    /// In a spread cluster, those that none of the compared nodes holds.
+    /// In a spread cluster, the number of partitions that none of the compared nodes holds.
     var partitionsWithoutCopy = 0
-    /// The strong keyspaces whose copies differ: those that were being written, and those that stayed as they were.
+    /// The strong keyspaces whose copies differ: the busy ones were being written, and the differing ones were not.
     var busyKeyspaces: [String] = []
     var differingKeyspaces: [String] = []
     /// The strong keyspaces for which a node gave no digest.
     var keyspacesOmitted: [String] = []
     /// Between the first and the last sample.
     var waitedMilliseconds: Int64 = 0
-    /// By Ctrl-C. Nothing counts as compared then.
+    /// Ctrl-C has interrupted the comparison, so nothing counts as compared.
     var isInterrupted = false
 
     func count(_ agreement: Agreement) -> Int {

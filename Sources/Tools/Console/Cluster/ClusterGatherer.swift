@@ -194,12 +194,14 @@ final class ClusterGatherer {
 
     // MARK: Routes
 
-    /// Gives a node that has not answered the other route. Returns whether it is to be asked again.
+    /// Switches a node that has not answered from the direct route to a relay, or the reverse. A node that is at
+    /// maxclients is relayed too. Returns whether to ask the node again.
     private func reroute(_ place: Int, _ refresh: Refresh) -> Bool {
         let member = members[place]
         let gateway = members.first { $0.canRelay(to: member.reading.id) }
         guard case .silent(let failure) = member.reading.condition else {
-            // A reserved place serves only administrative commands, and an operator may need it.
+            // Relays to a node at maxclients: its reserved connections run only administrative commands, and an
+            // operator may need them.
             guard !member.isNamed, !member.isRelayed, member.reading.isAnswering, member.reading.isFull, let gateway,
                 refresh.rerouted.insert(place).inserted
             else { return false }
@@ -265,7 +267,7 @@ final class ClusterGatherer {
         let holder = endpoint.flatMap(member(at:))
         if let endpoint, holder == nil {
             let member = GatheredNode(endpoint, label: peer.name, id: peer.id, region: peer.region)
-            // Each view would otherwise wait for the same timeout.
+            // Reuses the relay of an earlier view, or every view would wait for the same direct connection to time out.
             let earlier = memory.nodes.first { $0.endpoint == member.link.endpoint }?.reading.relay?.reason
             if let gateway, let reason = teller.reading.protection(of: peer, at: endpoint) ?? earlier {
                 member.relay(through: gateway, reason: reason)

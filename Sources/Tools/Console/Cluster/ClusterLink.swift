@@ -39,7 +39,7 @@ final class ClusterLink {
     static let clientName = "a2-console-views"
     /// The failure of a request that the user has interrupted.
     static let cancelled = "given up"
-    /// Part of the failure of a node that has accepted the connection.
+    /// Text that occurs in the failure message if a node has accepted the connection but does not answer.
     static let noAnswer = "no answer within"
 
     /// The views' connections of this process by address, so that they do not count themselves as clients.

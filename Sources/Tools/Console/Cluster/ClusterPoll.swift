@@ -5,7 +5,7 @@ import A2OS
 struct ClusterLimits: Equatable {
     /// For connecting, including the handshake.
     var connectMilliseconds: Int64 = 2000
-    /// A shorter one for the client port of a discovered node, if a peer can stand in for it.
+    /// A shorter connect timeout for a discovered node, used if the node can also be asked through a peer.
     var peerConnectMilliseconds: Int64?
     /// Before the first reply and between replies.
     var silenceMilliseconds: Int64 = 2000

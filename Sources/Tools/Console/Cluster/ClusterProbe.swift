@@ -8,7 +8,7 @@ import A2OS
 struct ClusterProbe {
     let gatherer: ClusterGatherer
     var limitMilliseconds: Int64 = 5000
-    /// Written on this node alone instead of on each in turn.
+    /// The only node on which the marker is written; nil writes on each node in turn.
     var writer: Int?
 
     private static let lifeMilliseconds = 60_000
@@ -17,7 +17,7 @@ struct ClusterProbe {
         var cluster = gatherer.read()
         let nodes = cluster.answering
         var runs: [ProbeReading.Run] = []
-        // A peer relays no writes.
+        // Skips nodes that are asked through a peer, because A2.RELAY passes on no writes.
         for place in nodes where writer == place || writer == nil && cluster.nodes[place].relay == nil {
             if gatherer.isStopped() { break }
             runs.append(probe(from: place, nodes, &cluster))
@@ -93,7 +93,7 @@ struct ClusterProbe {
             silenceMilliseconds: gatherer.limits.silenceMilliseconds, now: SystemClock.monotonicMilliseconds)
     }
 
-    /// Nil: not yet.
+    /// Interprets the outcome of one poll. Nil if the marker has not arrived yet.
     private func judge(_ outcome: ClusterLink.Outcome, _ link: ClusterLink, since written: Int64) -> ProbeOutcome? {
         switch outcome {
         case .failure(let reason): return .failed(reason)

@@ -25,7 +25,7 @@ struct ClusterQuestions {
     private func ask(
         _ reading: inout ClusterReading, _ places: [Int], _ requests: (Int) -> [[[UInt8]]]
     ) -> [Int: [ClusterReply]] {
-        // Otherwise every holder would show the value of the key's home.
+        // On spread data each holder must read its own copy, or all would show the value at the key's home.
         let readingOwn = places.filter { reading.nodes[$0].isSpread && reading.nodes[$0].relay == nil }
         let outcomes = gatherer.ask(
             Dictionary(

@@ -53,7 +53,7 @@ public struct NodeReading: Equatable {
     var stableMilliseconds: Int64 = 0
     /// Why it rejects writes; empty if it accepts them.
     var writeGate = ""
-    /// Its own report, and then those of its peers.
+    /// The node's own health report, followed by those of its peers.
     var healthReports: [NodeHealth] = []
     var keysRepaired: Int64 = 0
     var keysDiverged: Int64 = 0
@@ -92,7 +92,7 @@ public struct NodeReading: Equatable {
 
     /// Why the node does not answer; nil if it does.
     public var silence: String? { if case .silent(let reason) = condition { reason } else { nil } }
-    /// Its machine accepts connections, so its process exists.
+    /// The node accepts connections, so its process exists, but it does not answer.
     var isUnresponsive: Bool { silence?.contains(ClusterLink.noAnswer) == true }
     /// The node answers at its client address.
     public var isDirect: Bool { !condition.isSilent && relay == nil }
@@ -224,8 +224,8 @@ public struct ClusterReading: Equatable {
         health.remarks.map { "\($0.place): \($0.evidence)" + ($0.key.map { ": " + ViewText.key($0) } ?? "") }
     }
 
-    /// A node that this tool cannot ask may still send its findings through its peers. They keep its last report for a
-    /// while, so that counts only if they can still reach it.
+    /// Whether the findings of every node are known. A node that this tool cannot ask may report through its peers, but
+    /// they keep its last report for a while, so that counts only if they can still reach the node.
     var isFullyReported: Bool {
         let reported = Set(health.nodes.map(\.name))
         return nodes.allSatisfy {

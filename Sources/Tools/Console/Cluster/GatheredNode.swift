@@ -9,7 +9,7 @@ final class GatheredNode {
     /// The commands for its peers and health, set once its type is known, because a server counts unknown commands as
     /// errors.
     private(set) var peerRequests: [String] = []
-    /// The user named this address, so it stays until its peers report that it has left.
+    /// The user named this address, so the node stays in the list until its peers report that it has left.
     var isNamed = false
     /// Some node has listed it as a member.
     var wasCounted = false
@@ -21,7 +21,7 @@ final class GatheredNode {
     /// Tries the client port in the background while the node is relayed.
     private var directProbe: ClusterLink?
 
-    /// The probe is advanced only once in each reading.
+    /// The timeout of `directProbe`. It is long because the probe advances only once per reading.
     private static let probeMilliseconds: Int64 = 120_000
 
     init(_ route: NodeRoute, label: String? = nil) {
@@ -133,14 +133,15 @@ extension NodeReading {
     static let fullReason = "it has reached maxclients"
     static let protectedReason = "protected mode refuses clients of other machines"
 
-    /// A direct connection is beyond maxclients, or would be. The link of a relay is not counted as a client.
+    /// Whether a direct connection exceeds maxclients or, for a relayed node, would exceed it. A relay is not a client.
     var isFull: Bool {
         number("maxclients") > 0 && number("connected_clients") > number("maxclients") - (relay == nil ? 0 : 1)
     }
 
     func isProtected(at endpoint: Endpoint) -> Bool { number("a2_protected") == 1 && !endpoint.isLoopback }
 
-    /// The reason to stay away from a peer's client port. Until the peer has said, it is taken to be set up like this node.
+    /// A reason not to dial a peer's client port (protected mode), or nil. A peer that has not reported its mode is
+    /// assumed to be set up like this node.
     func protection(of peer: PeerReading, at endpoint: Endpoint) -> String? {
         let figure = healthReports.first { $0.name == peer.name }?.figures["protected"]
         return (figure ?? number("a2_protected")) == 1 && !endpoint.isLoopback ? Self.protectedReason : nil

@@ -15,7 +15,7 @@ struct KeyspaceHealth {
     var isCreated: Bool { fields["state"] != "creating" }
     var hasQuorum: Bool { number("quorum") > 0 }
 
-    /// Nodes can disagree for a moment. The owner of the highest ballot knows best.
+    /// Ranks the nodes' reports, which can disagree for a moment: the highest ballot wins, and within it the owner.
     fileprivate var authority: (Int, Int) { (number("ballot"), fields["role"] == "owner" ? 1 : 0) }
 
     func line(_ reading: ClusterReading) -> ViewLine {

@@ -9,16 +9,16 @@ import A2ToolSupport
 
 final class DemoCluster {
     static let regions = ["eu", "us", "ap"]
-    /// One way, by the indices of two regions: Frankfurt, Virginia and Singapore.
+    /// The one-way delay between two regions, indexed in the order Frankfurt, Virginia, Singapore.
     static let delayMilliseconds = [[0, 45, 80], [45, 0, 110], [80, 110, 0]]
 
     let processes: NodeProcesses
-    /// The first region then has two more nodes, and two copies of each partition.
+    /// If true, the first region has two more nodes, and keeps two copies of each partition.
     let isSpread: Bool
     /// A region's first node has the name of the region.
     let names: [String]
     private var ports: [UInt16] = []
-    /// Each is the set of its two ends.
+    /// The links that are down, each as the set of its two nodes.
     private var downLinks: Set<Set<Int>> = []
 
     private static let patienceMilliseconds: Int64 = 60_000
@@ -110,7 +110,7 @@ final class DemoCluster {
         for node in running { try run([replicationWait], on: node) }
     }
 
-    /// For the other running holders of a partition. In a spread demo, one node is not among them.
+    /// A WAIT command for all other running holders of a partition. In a spread demo, one node is not a holder.
     var replicationWait: [[UInt8]] {
         request("WAIT \(max(nodes.count(where: isRunning) - (isSpread ? 2 : 1), 0)) 30000")
     }

@@ -13,7 +13,7 @@ struct DemoTour {
         case line(String)
         /// Waits, without output, until all regions have each other's writes.
         case replication
-        /// Waits, without output, until the spread region reports them.
+        /// Waits, without output, until the spread region reports that copies are missing.
         case missingCopies
         case undo
         /// A line whose error is the point of the step.
@@ -167,7 +167,7 @@ struct DemoTour {
         case .line(let line):
             say("> " + line, .name)
             let status = session.run(line: line, isFromPerson: false)
-            // A view that finds the difference has done what the tour wants to show.
+            // A view's negative status, as for a difference that it has found, is what the tour wants to show.
             return status == ExitStatus.negative && line.hasPrefix(":") ? ExitStatus.success : status
         case .refused(let line):
             let status = try perform(.line(line))

@@ -15,7 +15,8 @@ final class KeyBrowser: FullScreenView {
     private var value: (key: [UInt8], run: SurveyRun, width: Int?)?
     /// Esc returns to these.
     private var formerPatterns: [[UInt8]] = []
-    /// A value is read once the selection has rested, because each takes a connection.
+    /// The time from which the selected key's value may be read. The delay avoids a connection for each key scrolled
+    /// past.
     private var restedMilliseconds: Int64 = 0
 
     private static let keysPerLoad = 5000

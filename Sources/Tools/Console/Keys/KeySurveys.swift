@@ -19,13 +19,14 @@ final class KeyListSurvey: Survey {
         var cursor: [UInt8]? = [0x30]
         /// Found, and not yet described.
         var keys: [[UInt8]]
-        /// The first of `keys`, which the pending requests describe. With none, the request is a SCAN.
+        /// How many keys at the start of `keys` the pending requests describe. 0 means that the pending request is a
+        /// SCAN.
         var askedCount = 0
 
         var isOver: Bool { cursor == nil && keys.isEmpty }
     }
 
-    /// The scan pauses with this many keys, and continues when it is raised.
+    /// The scan pauses once it has this many keys, and continues when the limit is raised.
     var keysMax = 500
     private(set) var found: [[UInt8]: Facts] = [:]
     private let glob: [UInt8]
@@ -132,13 +133,13 @@ private struct NodeCopy {
     static let elementsMax: Int64 = 200
     static let bytesMax: Int64 = 256 << 10
 
-    /// No command reads a part of an element.
+    /// Whether the elements are too large to fetch, given that no command reads only part of an element.
     var hasHugeElements: Bool {
         type != "string" && memoryBytes / max((size ?? 0) / Self.elementsMax, 1) > 8 << 20
     }
 
     var isWhole: Bool { !hasHugeElements && (size ?? 0) <= (type == "string" ? Self.bytesMax : Self.elementsMax) }
-    /// A part of a hash or a set is a different one on each node.
+    /// Only part of a hash or set was read. Each node returns a different part, so the parts cannot be compared.
     var isSample: Bool { !isWhole && (type == "hash" || type == "set") }
 
     func readRequest(_ key: [UInt8]) -> [[UInt8]]? {
@@ -211,7 +212,8 @@ final class ValueSurvey: Survey {
         return (readsOwnCopy(node) ? [request("READONLY")] : []) + stepRequests(to: node)
     }
 
-    /// Otherwise every node of spread data would show the value of the key's home.
+    /// Whether to ask for the node's own copy. On spread data every node would otherwise show the value at the key's
+    /// home.
     private func readsOwnCopy(_ node: NodeReading) -> Bool { address == nil && node.isSpread && node.relay == nil }
 
     private func stepRequests(to node: NodeReading) -> [[[UInt8]]] {

@@ -7,7 +7,7 @@ struct KeyTree {
         /// The length of the parent's name.
         let inheritedBytes: Int
         let depth: Int
-        /// Its part of `keys`. A prefix has at least two.
+        /// The indices in `keys` that this row covers. A prefix covers at least two keys.
         let range: Range<Int>
 
         var isPrefix: Bool { range.count > 1 }

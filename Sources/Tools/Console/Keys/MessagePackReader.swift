@@ -8,7 +8,7 @@ struct MessagePackReader {
 
     private static let depthMax = 32
 
-    /// Only a map or an array that ends with the bytes, because almost any short value is some scalar.
+    /// Nil unless the bytes are exactly one map or array, because almost any short value is a valid MessagePack scalar.
     static func document(_ bytes: [UInt8]) -> JSONValue? {
         guard let first = bytes.first, bytes.count > 1, 0x80...0x9F ~= first || 0xDC...0xDF ~= first else { return nil }
         var reader = MessagePackReader(rest: bytes[...])
@@ -68,7 +68,8 @@ struct MessagePackReader {
     private mutating func map(count: UInt64, depth: Int) throws -> JSONValue {
         var members: [JSONValue.Member] = []
         for _ in 0..<count {
-            // A scalar: the text of nested names would double its escapes at each level.
+            // The depth allows only a scalar as a name, because the text of nested names would double its escapes at
+            // each level.
             let name = try value(depth: Self.depthMax - 1)
             members.append(JSONValue.Member(name.string ?? name.text, try value(depth: depth + 1)))
         }

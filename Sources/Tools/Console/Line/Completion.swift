@@ -19,7 +19,7 @@ struct Completion: Equatable {
         /// A flag of a console command.
         case flag(of: String)
 
-        /// Such words are case-insensitive.
+        /// Whether the word is a command, subcommand, option or help topic. These are case-insensitive.
         var isWordOfServer: Bool {
             switch self {
             case .command, .subcommand, .option, .helpTopic: true

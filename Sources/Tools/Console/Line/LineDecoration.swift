@@ -84,7 +84,8 @@ extension Completion {
     /// The completions for the menu. Only Tab queries the server.
     func menuWords(_ catalog: Catalog, nodes: [String]) -> [String] {
         if word.isEmpty, subjects == [.command] { return [] }
-        // A value is more likely there, and the hint names the options.
+        // No menu of options before the second letter: a value is more likely here, and the hint already names the
+        // options.
         if case .option = subjects.first, word.count < 2 { return [] }
         let words = candidates(
             catalog, colonCommands: ColonCommand.names, nodes: nodes, settings: ConsoleSettings.names)

@@ -68,7 +68,7 @@ extension LineEditor {
         words += found.names.map { Quoting.word($0) }
         searchedLine = found.end == .outOfTime ? before : nil
         let noun = completion.subjects.contains(.key) ? "keys" : "fields"
-        // A common prefix of some matches need not be one of all.
+        // An incomplete search only lists its matches, because their common prefix need not be common to all matches.
         switch found.end {
         case .tooMany: return list(words, note: "more \(noun) match: type more of the name")
         case .outOfTime: return list(words, note: "more \(noun) may match: press Tab again to search longer")
@@ -97,7 +97,7 @@ extension LineEditor {
         } else if words.count > shown.count {
             text += "and \(words.count - shown.count) more\n"
         }
-        // Under the line as it was, which stays readable.
+        // Prints the list below the typed line, which stays on the screen.
         Terminal.print("\n" + text)
         if let editor { a2_editor_redraw(editor) }
     }

@@ -64,7 +64,7 @@ struct PastedLines {
 
     mutating func next() -> String? { isUndecided ? nil : lines.popFirst() }
 
-    /// Once the lines have run.
+    /// Takes the text for the next edited line; nil while pasted lines remain to be run.
     mutating func takeRest() -> String? {
         guard lines.isEmpty, let text = rest else { return nil }
         rest = nil

@@ -30,12 +30,12 @@ final class LineEditor {
     /// The lines before this one, in which a quote is open.
     var unfinished: String?
     private var chord = Chord.none
-    /// The rest of a key whose first byte libedit has got.
+    /// The remaining bytes of a key press whose first byte libedit has already received.
     private var heldBytes: ArraySlice<UInt8> = []
     var menuWalk = MenuWalk.idle
     /// The line for which Tab has run out of time. Another Tab searches longer.
     var searchedLine: String?
-    /// Since this line began.
+    /// Whether the user has moved up in the history since this line began.
     var hasWalkedHistory = false
     private(set) var isFinishing = false
     var wasInterrupted = false
@@ -124,7 +124,7 @@ final class LineEditor {
     private func readByte() -> Int32 {
         if let byte = heldBytes.popFirst() { return Int32(byte) }
         while true {
-            // Skipped during a burst of keys, to save three system calls each.
+            // Taking the signals is skipped during a burst of keys, which saves three system calls per key.
             let isQuiet = input.hasKeys && a2_console_signals_peek() == 0
             let bits = isQuiet ? 0 : a2_console_signals_take()
             // A search that Ctrl-C ends stays on the screen, with its label.
@@ -227,7 +227,7 @@ final class LineEditor {
             }
         }
         if session.connection == nil, SystemClock.monotonicMilliseconds >= nextAttempt, isHostKnown() {
-            // Short, because the user may be typing meanwhile.
+            // The timeout is short, because the user may be typing meanwhile.
             if (try? session.connect(timeoutMilliseconds: 200)) != nil { hasChanged = true }
             nextAttempt = SystemClock.monotonicMilliseconds + 1000
         }

@@ -4,7 +4,8 @@ import A2RESPClient
 
 struct LineWords {
     let bytes: [UInt8]
-    /// Including quotes. They end at a `|` that begins a word; the rest is for the shell.
+    /// The range of each word, including its quotes. The words end at a `|` that begins a word; the rest is for the
+    /// shell.
     private(set) var ranges: [Range<Int>] = []
     private(set) var pipe: Int?
     private(set) var isQuoteOpen = false

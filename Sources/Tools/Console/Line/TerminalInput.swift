@@ -14,7 +14,7 @@ struct PasteScanner {
 
     /// A partial marker, or an unfinished paste.
     private var held: [UInt8] = []
-    /// Bytes of it known to hold no mark.
+    /// The number of bytes of `held` that are known to contain no marker.
     private var searched = 0
     private(set) var isInside = false
 

@@ -6,7 +6,7 @@ import A2RESPClient
 import A2ToolSupport
 
 final class QueueServer {
-    /// Its reply may add further questions. An error means only that a figure stays unknown.
+    /// A request and the handler of its reply, which may add further questions. After an error a figure stays unknown.
     struct Question {
         let words: [[UInt8]]
         let take: (ClusterReply) -> Void
@@ -88,7 +88,8 @@ final class QueueServer {
         if seen.contains(key) { return }
         let prefix = Array(key.prefix { $0 &- UInt8(ascii: "0") >= 10 })
         if !isKnown, !WatchedQueue.isNamedLikeQueue(key) {
-            // A stream shows by its groups that it is a queue.
+            // Without a telling name, accepts only a list without digits in its name, or a stream, whose groups show if
+            // it is a queue.
             guard kind == .stream || kind == .list && prefix == key, !WatchedQueue.isNamedLikeHistory(key) else {
                 return
             }
@@ -178,7 +179,8 @@ final class QueueServer {
         }
     }
 
-    /// The jobs up to a score that is seconds ahead can hardly increase, so their decrease counts the departures.
+    /// Counts the jobs whose score is at most a few seconds ahead. New jobs rarely get such a score, so the decrease of
+    /// that count by the next round is the number of jobs taken.
     private func measureSortedSet(_ queue: WatchedQueue) {
         let key = queue.key
         var takenCount: Int64?

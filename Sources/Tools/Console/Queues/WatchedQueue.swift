@@ -5,7 +5,7 @@ final class WatchedQueue {
     enum Kind: String, CaseIterable { case list, zset, stream }
 
     struct Sample {
-        /// Monotonic.
+        /// The time of the sample, on the monotonic clock.
         let milliseconds: Int64
         let depth: Int64
         /// The jobs that have entered since the previous sample; nil if the server cannot tell.
@@ -37,7 +37,7 @@ final class WatchedQueue {
 
     let kind: Kind
     let key: [UInt8]
-    /// Of a stream.
+    /// The consumer group, if the queue is a stream.
     let group: [UInt8]?
     /// How long the oldest job has waited, or has been due.
     var oldestMilliseconds: Int64?
@@ -46,15 +46,16 @@ final class WatchedQueue {
     var isScheduled = false
     /// The ends of a list, whose new positions show how many jobs were pushed.
     var ends: (head: [UInt8]?, tail: [UInt8]?) = (nil, nil)
-    /// The entries that a stream has ever had. For a sorted set, its jobs up to a score.
+    /// The previous round's count: of all entries ever added to a stream, or of a sorted set's jobs up to `score`.
     var mark: (score: String, count: Int64)?
     private(set) var samples: [Sample] = []
-    /// Monotonic. No job has left since then.
+    /// The monotonic time since which no job has left the queue.
     private var stillSinceMilliseconds: Int64 = 0
 
     private static let samplesMax = 15
     private static let overdueMilliseconds: Int64 = 30_000
-    /// Workers that are known to run may be busy with long jobs.
+    /// The wait after which a job is overdue if workers are known to run. It is long because they may be busy with long
+    /// jobs.
     private static let overdueWithWorkersMilliseconds: Int64 = 600_000
 
     init(_ kind: Kind, key: [UInt8], group: [UInt8]? = nil) {

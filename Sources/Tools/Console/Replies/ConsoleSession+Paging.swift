@@ -44,7 +44,8 @@ extension ConsoleSession {
         output.append(painted: style.dim("\(viewStyle.sign("…", "...")) \(amount) more; :more, :more all") + "\n")
     }
 
-    /// Leaves room for the command, the note and the next prompt. Does not truncate to save one row.
+    /// The part of the text to show, leaving rows for the command, the note and the next prompt. A text that fits
+    /// without the note is returned whole.
     private func screenful(of text: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
         let (columns, height) = ViewScreen.size
         if Self.rows(height - 1, of: text, columns: columns).count == text.count { return text }

@@ -6,7 +6,7 @@ import A2OS
 final class Output {
     private var bytes: [UInt8] = []
     private static let pieceBytes = 64 * 1024
-    /// Kept instead of written: for a pipe to the shell, the pager, a table.
+    /// Whether output is collected instead of written, as for a pipe to the shell, the pager or a table.
     var isCapturing: Bool { !outer.isEmpty }
     /// The contents of enclosing captures.
     private var outer: [[UInt8]] = []

@@ -83,7 +83,8 @@ struct Catalog: Sendable {
         return words[1].withView { row.pointee.subcommand(named: $0) }
     }
 
-    /// Redis has no flag for commands that change the server, so a2's own row decides wherever there is one.
+    /// What a call may change. Redis has no flag for commands that change the server, so a2's own command table decides
+    /// for every command that it has.
     func impact(of words: [[UInt8]]) -> CommandImpact {
         guard let row = Self.row(of: words) else {
             return find(words.prefix(2).map(\.text))?.entry.flaggedImpact ?? .writes

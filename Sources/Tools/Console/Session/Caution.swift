@@ -44,8 +44,8 @@ enum Caution {
 
     private static let credentialNames = ["AUTH", "PASS", "SECRET", "TOKEN", "USER"]
 
-    /// No row describes a mistyped line, or the commands and settings of another server, such as SENTINEL SET. So the
-    /// name of a credential counts if a value follows it, and so does the ACL rule for a password.
+    /// A heuristic for lines that the command table does not describe, such as typos or SENTINEL SET. It looks for the
+    /// name of a credential followed by a value, and for an ACL password rule (`>password`).
     private static func suggestsSecret(_ call: [[UInt8]]) -> Bool {
         call.dropLast().map(upper).contains { word in credentialNames.contains { word.contains($0) } }
             || call.contains { $0.count > 1 && $0[0] == UInt8(ascii: ">") }

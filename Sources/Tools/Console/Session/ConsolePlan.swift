@@ -110,7 +110,8 @@ struct ConsolePlan {
         if nodes.find(operand) != nil || operand.contains("://") { return true }
         if arguments.has("eval") { return false }
         if Endpoint.isAddress(operand) { return true }
-        // Looking for a member takes a connection, so not for a command, or if a flag has chosen the server.
+        // Looking up a member opens a connection, so skip it if the operand is a command or a flag has chosen the
+        // server.
         let isCommand = operand.hasPrefix(":") || operand.withBytes { CommandTable.shared.find($0) != nil }
         return !isCommand && !["host", "port", "socket", "node"].contains(where: arguments.has)
             && nodes.member(named: operand) != nil

@@ -95,7 +95,8 @@ extension ConsoleSession {
             guard let first = try nextReply(connection) else { break }
             let reply: ReplyValue
             do { reply = try follow(first, of: words) } catch {
-                // A MULTI that lacks this command must not continue at another node.
+                // Records the redirection as a refusal, so that a MULTI that lacks this command cannot continue at
+                // another node.
                 prompt.answered(words, first)
                 throw error
             }
@@ -120,7 +121,8 @@ extension ConsoleSession {
     private func write(_ reply: ReplyValue, of words: [[UInt8]]) {
         if format == .pretty, PrettyFormat(output: output, style: style).write(reply, of: words, catalog) { return }
         if format != .json, format != .csv, Self.isText(words), let bytes = reply.bytes, !reply.isError {
-            // Also in a pipe: `CLIENT LIST | grep` ends on a terminal, and these replies are text, not data.
+            // Escapes control characters even in a pipe: these replies are text, and `CLIENT LIST | grep` ends on a
+            // terminal.
             let text = ControlCharacters.escaped(bytes)
             if format == .raw { return format.write(.bulk(text), to: output, delimiters: settings.delimiters) }
             output.append(text)
@@ -174,7 +176,7 @@ extension ConsoleSession {
 
     func fail(usageOf name: String) -> Int32 { fail("Usage: " + ConsoleCommand.named(name).usage, ExitStatus.usage) }
 
-    /// `words` are the command that has no reply.
+    /// Reports a failed call and returns the exit status. `words` are the command that got no reply.
     func failed(_ failure: CallFailure, during words: [[UInt8]] = []) -> Int32 {
         output.flush()
         var loss: String?
@@ -234,7 +236,7 @@ extension ConsoleSession {
         return ["y", "yes"].contains(answer?.lowercased() ?? "") ? nil : "Not done."
     }
 
-    /// Whether --read-only forbids it.
+    /// The reason why --read-only forbids the command; nil if it is allowed.
     private func writes(_ words: [[UInt8]], on connection: Connection) throws(CallFailure) -> String? {
         let texts = words.prefix(2).map { String(decoding: $0, as: UTF8.self) }
         if !catalog.knowsFlags, !prompt.isInTransaction {

@@ -4,7 +4,8 @@ import A2RESP
 import A2RESPClient
 
 extension ConsoleSession {
-    /// Other than the connected server. A replica is scanned alone, because users choose one to spare the masters.
+    /// The shards to scan besides the connected server. None for a replica, because users choose one to spare the
+    /// masters.
     func shardsToWalk() throws(CallFailure) -> [Endpoint] {
         var node = NodeReading(label: endpoint.label, address: endpoint.description)
         node.take(information: ClusterReply(try ask("INFO")).informationFields)

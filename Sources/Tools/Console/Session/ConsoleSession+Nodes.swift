@@ -76,7 +76,8 @@ extension ConsoleSession {
         return fail(unknownNode: name)
     }
 
-    /// For the question before A2.EXPEL: peers cannot distinguish a stopped node from one behind a network partition.
+    /// A warning for the confirmation of A2.EXPEL if the target still answers; otherwise nil. Its peers cannot
+    /// distinguish a stopped node from one behind a network partition.
     func lossOfExpulsion(_ words: [[UInt8]]) -> String? {
         let texts = words.prefix(2).map { String(decoding: $0, as: UTF8.self) }
         guard texts.count == 2, texts[0].uppercased() == "A2.EXPEL", let target = endpoint(named: texts[1]),

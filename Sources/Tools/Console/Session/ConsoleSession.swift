@@ -150,7 +150,7 @@ final class ConsoleSession {
         server?.take(information: fields)
     }
 
-    /// The user's own name for the node comes first.
+    /// The node's name in the prompt: the user's name for it, else the server's own name, else its address.
     private var label: String { nodes.find(endpoint.label)?.name ?? server?.promptName ?? endpoint.label }
 
     private func use(_ made: Connection) {

@@ -20,7 +20,7 @@ struct ConsoleSettings {
     /// Errors of the server do not end a script.
     var goesOnAfterErrors = false
     var isQuiet = false
-    /// Those of the command line, without passwords, each after a blank.
+    /// The connection flags of the command line, without passwords, each preceded by a space.
     var connectionFlags = ""
 
     static let names = [

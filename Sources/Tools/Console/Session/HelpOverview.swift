@@ -33,7 +33,7 @@ enum HelpOverview {
             let lines = rows.map {
                 ViewLine([ViewCell(" " + ViewText.padded($0.key, to: 14), .name), ViewCell($0.value)])
             }
-            // An odd row stands beside the title, so that the overview fits 24 lines.
+            // With an odd number of rows, the extra one goes beside the title, so that the overview fits 24 lines.
             let height = style.width >= 80 ? lines.count / 2 : lines.count
             let right = (lines.count - height > height ? [] : [ViewLine("", .plain)]) + lines[height...]
             return ([ViewLine(title, .strong)] + lines[..<height]).beside(right, width: 40)

@@ -68,7 +68,7 @@ enum KeyModes {
         /// The largest first.
         var top: [(size: Int64, key: [UInt8])] = []
 
-        /// Whether it is the largest so far. SCAN may show a key twice.
+        /// Counts a key, and returns whether it is the largest so far. `top` lists a key once even if SCAN repeats it.
         mutating func add(_ size: Int64, _ key: [UInt8], keeping limit: Int) -> Bool {
             count += 1
             sum += size

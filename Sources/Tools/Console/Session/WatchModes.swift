@@ -47,7 +47,7 @@ enum WatchModes {
 
     static func human(_ bytes: Int64) -> String { String(redisBytes: Int(bytes)) }
 
-    /// PING, a hundred times a second. Without a terminal a summary when it ends, or a line per window.
+    /// Sends PING a hundred times a second. Without a terminal it prints a summary at the end, or one line per window.
     static func latency(
         _ session: ConsoleSession, _ plan: ConsolePlan, windowMilliseconds: Int?
     ) throws(CallFailure) -> Int32 {

@@ -22,10 +22,10 @@ struct ClientReading {
 
     subscript(name: String) -> String { fields.first { $0.name == name }?.value ?? "" }
 
-    /// Bounded, so that seconds can become milliseconds.
+    /// A numeric field, clamped so that converting seconds to milliseconds cannot overflow.
     func number(_ name: String) -> Int64 { min(max(Int64(self[name]) ?? 0, 0), 1 << 50) }
 
-    /// The session in which a peer runs the questions of a tool.
+    /// Whether this client is a session in which a peer runs the relayed requests of a tool.
     var isRelayOfTool: Bool {
         self["lib-name"] == "a2-forwarded" && (self["cmd"] == "client|list" || self["cmd"].hasPrefix("a2."))
     }

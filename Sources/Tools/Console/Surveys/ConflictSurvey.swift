@@ -70,7 +70,7 @@ final class ConflictSurvey: Survey {
             isMissing: answers.isEmpty)
     }
 
-    /// The commands for the rows with the most conflicts, under their price.
+    /// The commands that would make the keys with the most conflicts strong, grouped under the drawback of doing so.
     private func cures(_ rows: [Row]) -> [String] {
         var seen: Set<String> = [""]
         func isWhole(_ row: ClusterReply) -> Bool {

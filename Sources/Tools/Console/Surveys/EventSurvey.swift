@@ -93,7 +93,7 @@ final class NodeLogs {
     func take(_ reply: ClusterReply, from node: NodeReading) throws(SurveyFailure) {
         let entries = try reply.checked().elements ?? []
         let known = found[node.address] ?? []
-        // The events of the last millisecond come again.
+        // The reply repeats the events of the last millisecond that is already known.
         let first = entries.map { $0.amount("unix-ms") }.min() ?? .max
         let repeated = known.reversed().prefix { $0.unixMilliseconds >= first }.count
         guard entries.count != repeated else { return }

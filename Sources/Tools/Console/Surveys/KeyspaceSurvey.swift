@@ -35,7 +35,7 @@ struct KeyspaceReading {
     var spareNodes: Int64 { reply.number("spare-nodes") ?? 0 }
     var isAvailable: Bool { reply.amount("quorum") > 0 }
 
-    /// Nodes can disagree for a moment. The owner of the highest ballot knows best.
+    /// Ranks the nodes' reports, which can disagree for a moment: the highest ballot wins, and within it the owner.
     var authority: (Int64, Int) { (reply.amount("ballot"), reply.text("role") == "owner" ? 1 : 0) }
 
     var durability: String {

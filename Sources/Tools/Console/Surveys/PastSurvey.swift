@@ -11,7 +11,7 @@ struct PastPeriod {
     var clients: Int64 = 0
     /// By the id of a peer: its lag, or its silence.
     var behindMilliseconds: [Int: Int64] = [:]
-    /// Only `:top` measures these.
+    /// Only `:top` measures these two figures; A2.HISTORY does not have them.
     var errorsPerSecond: Int64?
     var p99Nanoseconds: Int64?
 

@@ -41,7 +41,7 @@ final class PrefixTree {
         }
     }
 
-    /// Each key counts for one of them.
+    /// The name patterns below this node, with their tallies. Each key counts for exactly one pattern.
     func patterns() -> [(pattern: [UInt8], tally: Tally)] {
         if children.isEmpty { return tally.keys > 0 ? [([], tally)] : [] }
         if isCrowded { fold(keeping: Self.childrenMax / 4) { $0.bytes * 50 > tally.bytes } }
@@ -63,7 +63,7 @@ final class PrefixTree {
         return child
     }
 
-    /// The parts with the most memory keep their names.
+    /// Merges children into `*`, except for up to `count` with the most memory that also satisfy `isWorthName`.
     private func fold(keeping count: Int, where isWorthName: (Tally) -> Bool) {
         isCrowded = true
         let named = children.filter { $0.key.first != Self.star }.sorted {

@@ -38,7 +38,7 @@ final class ReplicaSurvey: Survey {
         }
     }
 
-    /// DUMP would differ with the encoding, and with the order of a hash table.
+    /// The command that reads a whole value. DUMP is not used, because it varies with the encoding and the hash order.
     private static func reading(_ key: [UInt8], _ type: String) -> [[UInt8]] {
         switch type {
         case "string", "none": request("GET", key)

@@ -31,7 +31,7 @@ final class SurveyRun {
         var isAwaited = false
         var dueMilliseconds: Int64 = 0
         var isWhole = false
-        /// The requests that precede those of the survey.
+        /// The number of setup requests that precede the survey's own requests.
         var setupCount = 0
         var failure: String?
 
@@ -110,7 +110,7 @@ final class SurveyRun {
             } catch { one.failure = error.reason }
         }
         if pause == nil { one.isWhole = true }
-        // A server that refuses a command counts each attempt among its errors.
+        // A refused command is not repeated, because the server counts each attempt as an error.
         let isRefused = ["NOPERM", "ERR unknown", "ERR '"].contains { one.failure?.hasPrefix($0) == true }
         one.dueMilliseconds = isRefused ? .max : (pause ?? repeatMilliseconds).map { now + $0 } ?? .max
     }

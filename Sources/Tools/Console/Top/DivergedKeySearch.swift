@@ -13,7 +13,7 @@ final class DivergedKeySearch: Sendable {
 
     /// The partitions that had diverged when it began.
     let partitions: [Int]
-    /// The search writes the keys, the console's thread cancels.
+    /// Shared by two threads: the search sets `keys`, and the console's thread sets `isCancelled`.
     private let state = Guarded<(keys: [Key]?, isCancelled: Bool)>((nil, false))
 
     init(partitions: [Int], _ routes: [NodeRoute], _ limits: ClusterLimits) throws(SystemError) {

@@ -81,7 +81,8 @@ struct IncidentLog {
         ]
     }
 
-    /// Nodes notice one failure within the timeout of their links, and calm down as long after its end.
+    /// Events this close belong to one incident: nodes notice a failure, and its end, within the timeout of their
+    /// links.
     private static let nearMilliseconds: Int64 = 10_000
 
     /// `events` is in time order.
@@ -114,7 +115,7 @@ struct IncidentLog {
             }
             index = incidents.count - 1
         }
-        // Links are also made, after some attempts, when nodes start.
+        // Ignores an event outside any incident, because nodes also log retries and new links when they start.
         guard let index else { return }
         incidents[index].eventCount += 1
         guard let pair else { return }

@@ -108,7 +108,7 @@ final class NodeTrack {
     private static let recentMax = 320
     private static let mergedAtOnce = 10
 
-    /// The time in which the node is away stays blank.
+    /// Resets the counters of a node that does not answer, so that the time of its absence stays blank in the graphs.
     func noteSilence() {
         counters = []
         load = nil
@@ -146,7 +146,7 @@ final class NodeTrack {
         recent.append(period)
         guard recent.count > Self.recentMax else { return }
         var oldest = recent.removeFirst()
-        // A gap stays a gap.
+        // Merges only adjacent periods, so that a gap in the history stays visible.
         for _ in 1..<Self.mergedAtOnce where recent[0].unixMilliseconds.lowerBound <= oldest.unixMilliseconds.upperBound
         {
             oldest.extend(by: recent.removeFirst())
@@ -164,7 +164,8 @@ final class NodeTrack {
             return periods[first...]
         }
         var read = Array(tail(merged)) + tail(recent)
-        // The node's history is up to ten seconds old.
+        // The node's own history ends up to ten seconds before the first reading, so that reading is extended to close
+        // the gap.
         if let end = kept.last?.unixMilliseconds.upperBound, let first = read.first?.unixMilliseconds,
             0...11_000 ~= first.lowerBound - end
         {

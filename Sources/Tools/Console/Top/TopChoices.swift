@@ -5,7 +5,7 @@ struct TopChoices {
     enum Pane: String, CaseIterable {
         case nodes, lag, memory, hot, clients, slow, events, keyspaces, placement, queues
 
-        /// With these, all panes fit into 80 columns.
+        /// Abbreviated so that the names of all panes fit into 80 columns.
         var shortName: String { self == .keyspaces ? "strong" : self == .placement ? "place" : rawValue }
     }
 

@@ -8,8 +8,8 @@ extension ViewTop {
         reading.nodes[node].condition.isSilent || reading.nodes[node].isCutOff
     }
 
-    /// For a node that is down or cut off, how long it has been silent; nil if unknown. That does not count against the
-    /// others, which show only their lag behind each other.
+    /// The node's largest lag behind another node or, if it is down or cut off, how long it has been silent; nil if
+    /// unknown. A silent node does not count towards the lag of the others.
     private func lag(_ node: Int) -> Int64? {
         if isAway(node) { return reading.silentMilliseconds(of: node) }
         return reading.nodes.indices.compactMap { reading.link(reader: node, writer: $0).lagMilliseconds }.max()
@@ -87,7 +87,7 @@ extension ViewTop {
         let none = ViewCell("")
         let load = load(index)
         var state = node.stateCell
-        // Green is for recovery alone.
+        // A healthy state is dimmed, because green is reserved for a recovery.
         if state.tone == .good { state.tone = .dim }
         if state.tone == .bad { state.text = state.text.uppercased() }
         let peaks = style.width < 100 ? [] : span.peaks(periods(index), columns: 12) { $0.commandsPerSecond }

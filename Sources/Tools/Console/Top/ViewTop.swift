@@ -100,7 +100,7 @@ struct ViewTop: ClusterView {
         // The pane keeps more than half of the screen.
         let most = max(height / 3, 1)
         var shown = sentences.wrapped(style)
-        // The worst stay whole, with their next step.
+        // Keeps as many of the worst alerts as possible in full, with their advice. The others get one line each.
         for wholeCount in (0..<min(sentences.count, most)).reversed() where shown.count > most {
             shown = Array(sentences[..<wholeCount]).wrapped(style) + sentences[wholeCount...]
         }

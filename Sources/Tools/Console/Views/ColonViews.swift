@@ -71,8 +71,8 @@ enum ColonViews {
 }
 
 extension ConsoleSession {
-    /// Runs `body` between two full screens. Somebody is typing, so it can ask questions even under -c. It returns
-    /// whether its output should be read first.
+    /// Runs `body` on the ordinary screen, where it may prompt the user even under -c. If `body` returns true, waits
+    /// for Enter, so that its output can be read before the full screen returns.
     fileprivate func converse(_ body: () -> Bool) {
         let former = askLine
         askLine = { InteractiveConsole.ask($0, self) }

@@ -39,7 +39,7 @@ extension FullScreenView {
             (style.width, height) = ViewScreen.size
             let lines = screen(height: height, style)
             terminal.draw(lines ?? [ViewLine("asking the nodes", .dim)], style)
-            // A scan has news a thousand times a second.
+            // Limits the rate of redrawing, because a scan produces new data a thousand times a second.
             isNew = false
             nextDrawing = lines == nil ? 0 : SystemClock.monotonicMilliseconds + 150
         }

@@ -32,7 +32,8 @@ extension NodeReading {
     var stateCell: ViewCell {
         func has(_ code: Finding.Code) -> Bool { findings.contains { $0.code == code } }
         return switch condition {
-        // The members shut out a clone or an expelled node on purpose.
+        // A node that refuses writes is not shown as isolated: the members shut out a clone or an expelled node on
+        // purpose.
         case .answering where (isCutOff || has(.isolated)) && !has(.writesRefused): ViewCell("isolated", .bad)
         case .answering where rejectsWrites: ViewCell("read-only", .warning)
         case .answering where has(.notReady):

@@ -65,7 +65,7 @@ struct ViewDigest: ClusterView {
         return ages.allSatisfy { $0 >= 0 } ? ages.max() : nil
     }
 
-    /// The nodes' own comparisons also cover the busy partitions that this one has not looked into.
+    /// The result of the nodes' anti-entropy, which also covers the busy partitions that this comparison has skipped.
     private var comparisonLines: [ViewLine] {
         guard let age = oldestComparisonMilliseconds else { return [] }
         let found = reading.compared.map { reading.cluster.nodes[$0.index].keysDiverged }.max() ?? 0

@@ -6,7 +6,7 @@ import A2RESPClient
 
 struct ViewStatus: ClusterView {
     let reading: ClusterReading
-    /// The status is the gate of a rolling restart, which the faults of an application must not close.
+    /// The exit status decides whether a rolling restart may continue, so faults of an application do not count.
     var isGate = false
     /// The name of the saved connection that leads to the node that was asked.
     var savedConnection: String?

@@ -99,7 +99,7 @@ extension ViewLine {
         guard width > style.width, cells.count == 1, let cell = cells.first else { return [self] }
         var lines = [""]
         var words = ViewNumber.words(of: cell.text)
-        // A command is pasted, and its first part alone may mean something else.
+        // A suggested command is not wrapped, because its first line alone may mean something else when it is pasted.
         if let advice = cell.text.firstRange(of: "Next: "),
             let next = cell.text[advice.upperBound...].firstRange(of: ": a2 ")
         {
@@ -126,7 +126,7 @@ struct ViewColumn {
     var isWhole = false
     /// 0 is always shown; of the others, the highest is dropped first.
     var rank = 0
-    /// Other columns are dropped for it only up to this width; then it is truncated.
+    /// Other columns are dropped to give this column up to this width. Beyond that, it is truncated instead.
     var sufficientWidth = Int.max
 }
 

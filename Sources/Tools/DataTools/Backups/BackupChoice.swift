@@ -76,7 +76,7 @@ struct BackupChoice {
         }
         catalog = try tool.backupCatalog()
         clusterID = try catalog.onlyClusterID() ?? ""
-        // `list` also offers times at which it does not wait for a backup that lacks an object.
+        // `list` ignores backups that lack an object, and so offers more times. Such a time must be accepted here too.
         if let until, catalog.timeline(of: clusterID).point(at: until) == nil {
             var checked = catalog
             try checked.findMissingObjects { _ in true }
@@ -87,7 +87,8 @@ struct BackupChoice {
             throw ToolFailure.refused(fork.advice)
         }
         let found = until == nil ? timeline.latest : until.flatMap(timeline.point)
-        // The latest time might silently be an earlier one, unless another node's backup shows how far it is.
+        // A damaged backup could silently make the latest restorable time earlier. So it is an error, unless a time was
+        // given or another node's backup is among the sources.
         for (id, reason) in catalog.damage.sorted(by: <) {
             let isReplaced = until != nil || found?.sources.contains { $0.node != BackupCatalog.node(of: id) } == true
             guard found != nil, isReplaced else {
@@ -123,7 +124,7 @@ struct BackupChoice {
         if case let bytes = point.sources.reduce(0, { $0 + $1.bytes }), let space = MachineFacts.diskSpace(folder),
             space.freeBytes < bytes
         {
-            // An early time needs only a part of the log.
+            // Only a warning, because restoring an early time unpacks only a part of the log.
             tool.warn(
                 "the backups have \(String(humanBytes: bytes)), and \(folder) has "
                     + "\(String(humanBytes: space.freeBytes)) free: if they do not fit, set TMPDIR to another directory"

@@ -17,7 +17,8 @@ struct BackupSnapshot: SnapshotSource {
     private var strongKeys = StrongKeys()
     private var releases: [Release] = []
 
-    /// A release that has ended for some nodes only. Clocks differ, so the others may be cut before they took their keys.
+    /// A RELEASE that has ended on some nodes only. Clocks differ, so the backups of the other nodes may be cut before
+    /// those nodes took over the keys.
     private struct Release {
         let keyspace: OpenKeyspace
         let unawareHolders: [Int]
@@ -60,7 +61,7 @@ struct BackupSnapshot: SnapshotSource {
             else { continue }
             var release = Release(
                 keyspace: OpenKeyspace(id: entry.id, definition: definition), unawareHolders: unaware.map(\.holder))
-            // A later adoption has taken all keys.
+            // Skips the release if a later ADOPT has made these keys strong again.
             if keyspaces.contains(where: { $0.definition.overlaps(definition) }) { continue }
             try release.keys.add(keyspace: state)
             releases.append(release)
@@ -69,10 +70,11 @@ struct BackupSnapshot: SnapshotSource {
             past, keyspaces: keyspaces, lostShares: past.lostShares, nowMilliseconds: SystemClock.wallMilliseconds)
     }
 
-    /// Nil if the CRDT keys count, because an adoption has not ended, or if no copy reaches the time.
+    /// The keyspace's state at `time`. Nil if no copy reaches that time, or if an adoption had not ended, so that the
+    /// CRDT keys are the valid ones.
     ///
     /// The catalog is cut together with the CRDT keys, and the keyspace's log by another clock. So the catalog decides
-    /// which side counts, once it has the outcome of a conversion.
+    /// which keys are valid, once it has the outcome of a conversion.
     private static func state(of entry: KeyspaceCatalog.Entry, at time: Int64, among copies: [KeyspaceHistory]) throws
         -> [UInt8]?
     {

@@ -133,7 +133,7 @@ public enum BackupVerbs {
         }
         let timeline = catalog.timeline(of: cluster)
         let milliseconds = Int64(keep.milliseconds)
-        // As on the nodes, a backup must be old by their running time too.
+        // As on the nodes, a backup expires only if it is old both by the wall clock and by the nodes' running time.
         let proven = Set(timeline.backups.map(\.node)).compactMap { timeline.time(runningFor: milliseconds, on: $0) }
         let time = min(proven.max() ?? 0, SystemClock.wallMilliseconds - milliseconds)
         return Set(catalog.expired(of: cluster, beforeUnixMilliseconds: time, by: nil))

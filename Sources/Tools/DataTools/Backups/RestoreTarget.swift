@@ -65,14 +65,15 @@ struct RestoreTarget {
             if let error = writer.firstError {
                 throw ToolFailure.refused("\(writer.failed) commands failed, first \(error)")
             }
-            // Last, so that no application logs in to a part of its data.
+            // The users are restored last, so that no application logs in while the data is incomplete.
             let own = try [User.standardName, connection.ask("ACL", "WHOAMI").bytes]
             let users = try snapshot.state(SystemDefinition.partition).readingRecords {
                 SystemDefinition.users.entries(in: $0)
             }
             for user in users where !own.contains(user.name) { _ = try connection.ask(user.creation) }
             _ = try target.confirmations()
-            // After the users, because a cache may be of use without some keys.
+            // Checks for missing keys only after restoring the users, because a cache can be useful even without some
+            // keys.
             try writer.check.finish(tool)
             if let name = writer.check.evictingNodes.first {
                 throw ToolFailure.refused("\(name) evicts keys, because its maxmemory is too low")

@@ -68,7 +68,8 @@ public enum KeyVerb {
         return (try? ask(read)).map { KeyDescription.line(parts(of: $0)) }
     }
 
-    /// A key that is not found may exist on other nodes.
+    /// Throws unless the key's partition is among `partitions`, because a key that is not found may then exist
+    /// elsewhere.
     static func checkHeld(_ name: [UInt8], in partitions: PartitionSet, by holder: String) throws(ToolFailure) {
         let partition = name.withView { Slots.partition(of: $0) }
         guard !partitions.contains(partition) else { return }

@@ -4,7 +4,7 @@ import A2CRDT
 import A2ToolSupport
 
 public enum StampText {
-    /// "259", which release 0.9 spelled "3.1".
+    /// Parses a replica id such as "259", also in the spelling of release 0.9, "3.1".
     static func replica(_ text: String, mayBeNobody: Bool = false) -> Replica? {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count <= 2, var number = UInt16(parts[0]) else { return nil }

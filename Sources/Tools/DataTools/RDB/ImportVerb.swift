@@ -20,7 +20,7 @@ struct ImportedKey {
     let type: ValueType
     /// For a collection, its parts in `NameList` format.
     let value: ByteView
-    /// Three where the fields of a hash come with deadlines.
+    /// The number of parts in each element; three for a hash whose fields come with deadlines.
     let partsPerElement: Int
     let deadline: Int64?
 

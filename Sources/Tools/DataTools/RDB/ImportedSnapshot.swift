@@ -141,7 +141,7 @@ private final class ImportedSections {
             plain.place = place
             plain.stamp = stamp
             plain.deadline = deadline
-            // A number in its short form would be a counter.
+            // Stores the value as text, because a number in the short encoding would be loaded as a counter.
             plain.value = value
             StateEntry.plain(plain).encode(to: &bytes)
         }
@@ -155,7 +155,7 @@ private final class ImportedSections {
         sections = range.map { _ in Section() }
     }
 
-    /// False for a duplicate key.
+    /// Remembers the key's name. Returns false if it is a duplicate.
     func note(_ key: ImportedKey, _ partition: Int) -> Bool {
         var fingerprint = Fingerprint(key: (0, 0))
         fingerprint.combine(UInt64(key.database))

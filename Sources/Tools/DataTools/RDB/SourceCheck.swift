@@ -17,7 +17,7 @@ public struct SourceCheck {
     public private(set) var estimatedBytes = 0
     /// Data or commands that would not work on a2.
     public private(set) var obstacles: [String] = []
-    /// The operator has to carry these over.
+    /// Remarks that are no obstacles, mostly about what the operator has to carry over to a2 by hand.
     private(set) var notes: [String] = []
     /// How often the source has run each command, by its name in INFO.
     public private(set) var calls: [String: Int] = [:]
@@ -80,7 +80,8 @@ public struct SourceCheck {
     /// Hosted services refuse some of these questions.
     private mutating func checkServer(_ connection: Connection) throws {
         for module in try connection.call("MODULE", "LIST").elements ?? [] {
-            // a2 has JSON and search. Valkey and Redis 8 always list the other two, whose use shows in the commands and keys.
+            // a2 has JSON and search. Valkey and Redis 8 always list lua and vectorset; the commands and keys show if
+            // they are used.
             guard let name = module["name"]?.text, !["ReJSON", "json", "search", "lua", "vectorset"].contains(name)
             else {
                 continue

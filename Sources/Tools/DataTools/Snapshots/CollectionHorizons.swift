@@ -24,7 +24,7 @@ struct CollectionHorizons {
         self.horizons = horizons
     }
 
-    /// Readers see no write of this cell before the result; zero while its collection has not expired.
+    /// The expiry horizon of the cell's collection: readers see no write from before it. Zero if it has not expired.
     mutating func horizon(of place: CellPlace) -> Int64 {
         if horizons.isEmpty || !place.isInCollection { return 0 }
         if let recent, recent.key.type == place.type, recent.key.database == place.database,

@@ -216,8 +216,8 @@ struct SnapshotComparison {
         return found
     }
 
-    /// Replaces the cells of the system records by their entries, because ids, votes and the incarnations of users differ
-    /// after a correct restore. So do the records that no export carries.
+    /// Replaces the cells of the system records by their entries, because ids, votes and the incarnations of users
+    /// differ after a correct restore. The records that no export carries differ too, and are not compared.
     private func summarizeRecords(in cells: inout [DatabaseKey: KeyedState]) {
         var stored: [WaitedKey: (type: ValueType, cells: [(name: [UInt8], value: [UInt8])])] = [:]
         for key in cells.keys.filter({ $0.database >= Limits.databasesMax && $0.database != QuotaLedger.database }) {

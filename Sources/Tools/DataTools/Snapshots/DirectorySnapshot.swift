@@ -42,7 +42,7 @@ final class DirectorySnapshot: SnapshotSource {
                 formatLevel: identity.formatLevel))
         guard let latest = own.replica else { throw ToolFailure.corrupt("\(path): the identity names no node") }
         header = own.header
-        // Every value has passed through the log, unless it was restored from a snapshot.
+        // Estimates the data's size from the log, through which every value has passed unless it came from a snapshot.
         let expectedBytes = max(log.segments.last?.end ?? 0, (start.snapshot?.footer.keyCount ?? 0) &* 1024)
         node = try ScratchNode(
             identity, start.snapshot, quarantine: directory.readQuarantine(), expectedBytes: expectedBytes)

@@ -22,8 +22,8 @@ extension KeyspaceState {
     }
 }
 
-/// A write that is stamped after its key's deadline would survive that. So the stamps of keys that expire are moved
-/// too. The keyspace's version stays, and with it the promise that later writes have higher ones.
+/// Shifts deadlines to Unix time. The stamps of expiring keys are shifted too, because a write stamped after its key's
+/// deadline would survive the expiry. The keyspace's version is kept, so that later writes still get higher versions.
 private struct TimeShift {
     let offset: Int64
     var expiringCollections: Set<DatabaseKey> = []

@@ -57,7 +57,7 @@ final class LoadedState: PartitionReader {
         partition.initialize(to: Partition(index: index, replica: Replica(node: 1), hashSeed: 1))
         super.init(partition, at: unixMilliseconds)
         if state.isEmpty { return }
-        // A standalone partition would take concurrent writes for stable.
+        // Leaves standalone mode, in which the partition would treat concurrent writes as causally stable.
         visit.partition.pointee.startCounting()
         do throws(StateFailure) {
             let joinable = try Self.withVersionsOfSlices(state)
@@ -67,7 +67,8 @@ final class LoadedState: PartitionReader {
 
     deinit { visit.partition.deinitialize(count: 1).deallocate() }
 
-    /// A join skips a state whose head has no writes, although a slice of strong keys may follow. Nil for any other.
+    /// If the state's head has an empty version vector, returns the state with its slices' versions in the head; else
+    /// nil. A join would skip such a state, although a slice of strong keys may follow the head.
     private static func withVersionsOfSlices(_ state: ByteView) throws(StateFailure) -> [UInt8]? {
         var reader = try StateReader(state)
         var head = reader.head
@@ -112,13 +113,13 @@ final class LoadedState: PartitionReader {
 }
 
 extension [UInt8] {
-    /// For the state of a partition.
+    /// Loads these bytes, which must be the state of a partition.
     func loaded(partition: Int, at unixMilliseconds: Int64) throws(ToolFailure) -> LoadedState {
         try withView { (state) throws(ToolFailure) in try LoadedState(state, partition: partition, at: unixMilliseconds)
         }
     }
 
-    /// For the state of `SystemDefinition.partition`.
+    /// Loads these bytes, which must be the state of `SystemDefinition.partition`, and lets `body` read them.
     func readingRecords<Result>(_ body: (PartitionVisit) -> Result) throws(ToolFailure) -> Result {
         try withExtendedLifetime(loaded(partition: SystemDefinition.partition, at: 0)) { body($0.visit) }
     }

@@ -14,10 +14,10 @@ struct LostShares {
     private var table = MemberTable()
     private var unixMilliseconds = Int64.min
 
-    /// None.
+    /// No shares are lost.
     init() {}
 
-    /// The tables are later than the time, but they date each loss.
+    /// The member tables in `identities` are newer than the given time, but they record when each share was lost.
     init(in identities: [Identity], before unixMilliseconds: Int64) {
         for identity in identities { table.merge(KeptReplication(identity.members)?.members ?? []) }
         self.unixMilliseconds = unixMilliseconds

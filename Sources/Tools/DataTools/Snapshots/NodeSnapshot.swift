@@ -67,7 +67,7 @@ final class NodeSnapshot: SnapshotSource {
         )
     }
 
-    /// A partition's state as the node has it now. Its strong keys are those of the first call.
+    /// A partition's state as the node has it now. The strong keys are fetched only once, at the first call.
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
         try strong().keys.added(to: try crdtState(partition), of: partition)
     }

@@ -41,7 +41,8 @@ final class NodeWriter {
     private var round = ByteBuffer(capacity: 1 << 16)
     private var sent: [Sent] = []
     private var partCount = 0
-    /// The commands that got TRYAGAIN, as that for a budget does until all members have forgotten the deleted one.
+    /// The commands that got TRYAGAIN and will be repeated. Restoring a budget gets that error until all members have
+    /// forgotten the deleted budget.
     private var postponed: [(key: CheckedKey, command: [UInt8], error: String)] = []
     let check: WriteCheck
     private(set) var written = 0
@@ -118,7 +119,7 @@ final class NodeWriter {
         for (key, _, error) in exchange(&postponed, with: []) { try fail("\(key.shown): \(error)") }
     }
 
-    /// The keys of a database that the node lacks must not land in another one.
+    /// Sends the pending commands, then SELECT. Throws if the node lacks the database, so that no key lands in another.
     private func select(_ wanted: Int?) throws(ToolFailure) {
         guard let wanted, wanted != database else { return }
         try flush()
@@ -162,7 +163,7 @@ final class NodeWriter {
         return payload.array
     }
 
-    /// Returns whether the next slice may follow.
+    /// Appends one slice to a key with A2.RESTORE EXTEND. Returns whether the next slice may follow.
     private func extend(_ key: CheckedKey, with payload: [UInt8]) throws(ToolFailure) -> Bool {
         let command = [Self.restoreName, key.name, Array("0".utf8), payload, Array("EXTEND".utf8)]
         let failure: String?
@@ -205,7 +206,7 @@ final class NodeWriter {
         try check.makeRoom(selected: database)
     }
 
-    /// Returns the error, unless it is expected.
+    /// Counts the reply to one command. Returns its error, unless that is an expected one.
     private func take(_ reply: ReplyValue, of command: Sent, in bytes: [UInt8]) -> String? {
         guard let error = reply.errorText else {
             guard case .key(let key, _) = command.role else { return nil }

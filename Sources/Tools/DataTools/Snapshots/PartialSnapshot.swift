@@ -31,7 +31,7 @@ private struct PartialSnapshot: SnapshotSource {
 }
 
 extension SnapshotSource {
-    /// A text has to be read to its end for this.
+    /// The holding is in the footer, so a snapshot in text format has to be read to its end.
     func holding() throws(ToolFailure) -> Holding {
         if let footer = try description.footer { return footer.holding }
         return try forEachSection { _, _, _ in }.holding

@@ -23,7 +23,7 @@ struct RenewedSnapshot: SnapshotSource {
     private let now: Int64
     private let keyspaces: [OpenKeyspace]
     private let lostShares: LostShares
-    /// The caller adds the keys of these too, but they are not in the catalog.
+    /// Keyspaces whose keys the caller adds too, but which are left out of the catalog.
     var releasedKeyspaces: [OpenKeyspace] = []
 
     var name: String { source.name }
@@ -102,7 +102,7 @@ struct RenewedSnapshot: SnapshotSource {
             if place.type == .quota, place.part == .element {
                 quotas.append(WaitedKey(database: place.database, name: place.key.array))
             }
-            // With equal stamps, a hidden type might win.
+            // Drops the cells of a hidden type, which might win once all stamps are equal.
             return (loaded.shownType(at: place) ?? place.type) == place.type
         }
         var horizons = try CollectionHorizons(in: state, partition: partition, at: now)
@@ -135,7 +135,8 @@ struct RenewedSnapshot: SnapshotSource {
         return StateExport.ofOneMoment(entries.view, stamp, partition: partition)
     }
 
-    /// The cells of a ledger in which the one node has all that is left, or has spent all that is not.
+    /// The cells of a new ledger for a quota, in which the restored node owns all remaining tokens, or has spent all
+    /// the others.
     private func ledger(of key: KeyHandle) -> [(name: [UInt8], value: [UInt8])] {
         guard let rule = key.quotaRule else { return [] }
         let node = UInt8(truncatingIfNeeded: header.owner.node)
@@ -153,7 +154,7 @@ struct RenewedSnapshot: SnapshotSource {
         return cells.map { ($0.name(database: key.database), $1) }
     }
 
-    /// The fields of a keyspace that has never been converted.
+    /// The catalog fields that describe the keyspace as restored, and as if it had never been converted.
     private func fields(of entry: KeyspaceCatalog.Entry?) -> [(name: [UInt8], value: [UInt8])] {
         guard let entry, var definition = entry.definition, let voters = entry.firstVoters else { return [] }
         definition.adoption = nil

@@ -234,7 +234,8 @@ struct RestorePlan {
         }
         let incarnation = Entropy.bytes(16).reduce(UInt128(0)) { $0 << 8 | UInt128($1) }
         let node = given.map { UInt8($0) } ?? max(UInt8(truncatingIfNeeded: old.node), 1)
-        // Of the node's two own ids, the source is less likely to have written more under the one that it used longer ago.
+        // Chooses the node's replica id that was used longer ago: the source is less likely to have written more under
+        // it.
         func lastUse(_ replica: Replica) -> Stamp {
             replica == written.replica ? .distantFuture : survey.versions[replica]
         }
@@ -250,7 +251,7 @@ struct RestorePlan {
     private var identity: Identity {
         var identity = Identity(owner: owner, clusterName: survey.header.clusterName)
         identity.members = KeptReplication(cluster: KeptCluster(id: origin.clusterID)).encoded
-        // A node reads a snapshot of the first level, but does not run at that level.
+        // A node can read a snapshot of the oldest format level, but runs at `.base` or above.
         identity.formatLevel = max(survey.header.formatLevel, .base)
         // The lease covers every stamp in the snapshot, so none is reused.
         let newest = max(survey.newest.unixMilliseconds, survey.header.createdUnixMilliseconds)

@@ -18,7 +18,8 @@ import A2ToolSupport
 struct OpenKeyspace: Equatable {
     let id: KeyspaceID
     let definition: KeyspaceDefinition
-    /// An export notices by it that a release has begun and failed meanwhile.
+    /// The catalog's RELEASE order, if any. An export compares it to notice that a release has begun and failed
+    /// meanwhile.
     var release: ConversionOrder?
 
     static let catalogPartition = Slots.partition(of: KeyspaceCatalog.key)
@@ -26,7 +27,7 @@ struct OpenKeyspace: Equatable {
     /// The open keyspaces in a state of `catalogPartition`.
     static func all(in state: [UInt8], refusesConversion: Bool = false) throws(ToolFailure) -> [OpenKeyspace] {
         let catalog = try KeyspaceCatalog(in: state)
-        // The keys exist twice, and only the keyspace's log knows which copy counts.
+        // During a conversion the keys exist twice, and only the keyspace's log says which copy is valid.
         if refusesConversion, let entry = catalog.entries.first(where: { $0.isLive && $0.isConverting }) {
             throw .refused(
                 "keyspace \(entry.definition?.name ?? "") is being converted, which ends once all members run and it has a quorum"
@@ -67,7 +68,7 @@ private final class Cells {
 struct StrongKeys {
     private var cells: [Int: Cells] = [:]
     private var versions = VersionVector()
-    /// The CRDT keys under their prefixes are left out.
+    /// The keyspaces under whose prefixes CRDT keys are left out.
     var hiding: [OpenKeyspace] = []
 
     /// Takes the state of a keyspace's own partition.
@@ -168,7 +169,8 @@ final class SeparatedSnapshot: SnapshotSource {
         get throws(ToolFailure) { SnapshotDescription(header: try source.description.header, footer: nil) }
     }
 
-    /// Nil if the snapshot has no keyspace. `converted` are those that have their keys, whatever the catalog says.
+    /// Nil if the snapshot has no keyspace. `converted` are keyspaces that hold their keys even if the catalog does not
+    /// list them as open.
     init?(_ source: any SnapshotSource, converted: [OpenKeyspace] = []) throws(ToolFailure) {
         self.source = source
         let open = try OpenKeyspace.all(in: try source.state(OpenKeyspace.catalogPartition))

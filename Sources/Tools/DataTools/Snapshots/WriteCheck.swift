@@ -10,7 +10,7 @@ import A2ToolSupport
 struct CheckedKey {
     let database: Int
     let name: [UInt8]
-    /// From this time on it may be gone by itself.
+    /// The key's expiry time, after which it may rightly be missing.
     let deadline: Int64?
 
     var shown: String { DatabaseKey(database: database, key: name).shown }
@@ -31,7 +31,7 @@ final class WriteCheck {
     private let session: ClusterSession?
     private var evictionCountsAtStart: [String: Int64] = [:]
     private var unchecked = ByteBuffer()
-    /// Keys were checked before the end, and may have been evicted since.
+    /// Some keys were checked early and dropped from memory, so their later eviction would go unnoticed.
     private var hasForgotten = false
     private var missingCount = 0
     private var examples: [String] = []
@@ -52,7 +52,8 @@ final class WriteCheck {
         unchecked.append(key.name)
     }
 
-    /// Call while no reply is awaited. The connection is in the database `selected` before and afterwards.
+    /// Checks and forgets the noted keys if they take too much memory. Call while no reply is awaited. The connection
+    /// is in the database `selected` before and afterwards.
     func makeRoom(selected: Int) throws(ToolFailure) {
         guard unchecked.count > Self.uncheckedBytesMax else { return }
         hasForgotten = true

@@ -115,7 +115,7 @@ enum WriteCommands {
         }
     }
 
-    /// A group appears last, when its entries and its progress are there.
+    /// Moves a stream's consumer groups to the end, so that a group appears only after its entries and its progress.
     private static func inOrderOfRestoring(cells: [[UInt8]]) -> [[UInt8]] {
         let starts = stride(from: 0, to: cells.count, by: 2)
         func isGroup(_ start: Int) -> Bool { cells[start].first == StreamName.group.rawValue }

@@ -20,7 +20,8 @@ final class ClusterHistory {
         let isAfterSnapshots: Bool
         /// The files end before the requested time. They can add writes to a partition, but cannot be its only source.
         let endsEarly: Bool
-        /// The backup of some member ends early.
+        /// Some member's backup ends early, so its writes count by their stamps even if this node logged them after the
+        /// cut.
         let takesLateWrites: Bool
     }
 
@@ -69,9 +70,10 @@ final class ClusterHistory {
             "\(connection.endpoint) keeps no history (--ephemeral): give the data directory of a node that does")
     }
 
-    /// The author of a skipped write adopts that choice only with the repair, so its history could bring the write back.
+    /// Collects the members' skip-write lines, in `Quarantine`'s text. The author of a skipped write skips it only
+    /// after the repair, so its history could bring the write back.
     ///
-    /// Returns lines of `Quarantine`'s text. The first line for a write counts, so those that forbid decoding lead.
+    /// The first line for a write decides, so the lines that forbid decoding come first.
     private static func skippedWrites(in session: ClusterSession) -> [String] {
         let lines = session.members.flatMap { member in
             // Most nodes have no such file.

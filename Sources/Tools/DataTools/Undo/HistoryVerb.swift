@@ -44,7 +44,8 @@ public enum HistoryVerb {
         } else if periods == [.min ..< .max] {
             try replay(keyspaces[0], key, show)
         } else {
-            // Each side has the versions of its own time. Its others are the copies that a conversion makes and deletes.
+            // Takes CRDT versions from outside the keyspaces' periods and strong versions from within them. The other
+            // versions are only the copies that a conversion makes and deletes.
             var versions: [KeyVersion] = []
             for archive in history.archives where !periods.contains(.min ..< .max) {
                 _ = try replay(archive, key: key, from: from, tool: tool) { version in
@@ -64,7 +65,7 @@ public enum HistoryVerb {
         return ExitStatus.success
     }
 
-    /// Without flags, this machine's directory is read unless a default connection answers.
+    /// Without flags, reads the history through the default connection if it answers, or else from the local directory.
     private static func open(_ tool: Tool, sinceUnixMilliseconds since: Int64) throws -> ClusterHistory {
         var connection: Connection?
         if NodeAccess.namesNode(tool.arguments) {
@@ -277,7 +278,7 @@ private final class KeyHistory {
             if hasLost || cell.type != .string && cell.part == .element { changes.append((cell, delta)) }
         }
         if events == ["lpush"] || events == ["rpush"], before?.cellCount == look?.cellCount { events = ["lset"] }
-        // Groups have no events of their own. Otherwise a write that the remover had not seen keeps the key alive.
+        // No event means a change to a consumer group, or a DEL that a concurrent write has survived.
         if events.isEmpty { events = [changes.isEmpty ? "del" : "change"] }
         show(KeyVersion(unixMilliseconds: time, stamp: header.stamp, events: events, changes: changes, look: look))
     }

@@ -29,7 +29,8 @@ struct KeyspaceHistory {
     private let kind: Kind
     private var folder: StrongFolder
 
-    /// A running node records a commit within a tenth of a second, and replaces files while they are opened.
+    /// How often to try reading the folder. A running node records a commit within a tenth of a second, and may replace
+    /// files while they are being opened.
     private static let attemptsMax = 20
     private static let pauseMilliseconds: UInt32 = 100
 
@@ -62,7 +63,7 @@ struct KeyspaceHistory {
         return (try time ?? loadSnapshot(&context).timeMilliseconds, folder.commit)
     }
 
-    /// The mistake may be milliseconds old, so this waits a moment for the commit of the entries that are there.
+    /// Waits a moment for the commit of the log's last entries, because the write to undo may be milliseconds old.
     private static func open(_ id: KeyspaceID, in directory: String, mayChange: Bool) throws -> StrongFolder {
         func read() throws -> StrongFolder {
             for earlier in try StrongFolder.earlierCheckpoints(of: id, in: directory, on: SystemDisk()) {
@@ -185,7 +186,7 @@ struct KeyspaceHistory {
         var isReachable = (stamp ?? last) != nil || state.timeMilliseconds - state.offsetMilliseconds < time
         var hasPassed = false
         try forEachFrame { (frame) throws(ReplayFailure) in
-            // Unix time can fall within a log, and no frame applies without those before it.
+            // Unix time can go backwards within a log, so all frames after the first excluded one are excluded too.
             let isBefore = last.map { frame.header.stamp <= $0 } ?? stamp.map { frame.header.stamp < $0 }
             guard !hasPassed, isBefore ?? (frame.unixMilliseconds < time) else {
                 hasPassed = true
@@ -196,7 +197,7 @@ struct KeyspaceHistory {
         }
         guard isReachable else { return nil }
         var offset = state.offsetMilliseconds
-        // The entry that follows a step of the clock may have no frame.
+        // Takes the clock's offset from the entries, because the entry after a step of the clock may have no frame.
         folder.forEachEntry { payload, _ in
             payload.withView { payload in
                 guard let entry = try? KeyspaceEntry(payload), entry.timeMilliseconds - entry.offsetMilliseconds < time
@@ -222,7 +223,8 @@ struct PastStrongKeys {
     /// The keyspaces whose history reaches back to the moment.
     private var keyspaces: [(definition: KeyspaceDefinition, later: LaterWrites)] = []
 
-    /// `catalog` returns that of the moment. It decides which side of a conversion counts, as in `BackupSnapshot`.
+    /// `catalog` returns the keyspace catalog at `moment`. As in `BackupSnapshot`, it decides whether the CRDT keys or
+    /// the strong keys of a conversion are valid.
     init(
         _ histories: [KeyspaceHistory], _ moment: UndoMoment, _ selection: KeySelection,
         catalog: () throws -> KeyspaceCatalog

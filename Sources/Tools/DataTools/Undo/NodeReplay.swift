@@ -25,13 +25,13 @@ final class NodeReplay {
     private let snapshot: SnapshotReader?
     private let tool: Tool
     private let partitionsPerShare: Int
-    /// The log up to here counts as before the end, whatever its times.
+    /// The log up to this position is replayed whatever its timestamps say.
     private let floorPosition: UInt64
     private var share: Share?
     /// Nil if there is one share, or no room for the file. Each share then reads the whole log.
     private lazy var spool = partitionsPerShare < keys.partitions.count ? try? makeSpool() : nil
 
-    /// Nil if the log begins later. `shareBytes` is the amount of snapshot and log replayed at a time.
+    /// Nil if the log begins after `end`. `shareBytes` is the amount of snapshot and log replayed at a time.
     init?(_ source: ClusterHistory.Source, end: PastEnd, keys: KeySelection, shareBytes: Int, tool: Tool) throws {
         let archive = source.archive
         let lastEarlier = try source.cut.flatMap(archive.lastBatch)

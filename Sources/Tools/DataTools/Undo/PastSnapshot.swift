@@ -50,7 +50,7 @@ final class PastSnapshot: SnapshotSource {
     let lostShares: LostShares
     /// The doubted replicas of the partitions read so far: see `MomentReplayer.doubted`.
     private(set) var doubted: Set<Replica> = []
-    /// Likewise: those of which no node had a copy at the moment.
+    /// Of the partitions read so far, those of which no node had a copy at the moment.
     private(set) var absent = PartitionSet()
     private let replays: [NodeReplay]
 
@@ -98,7 +98,7 @@ final class PastSnapshot: SnapshotSource {
 
     func holds(_ partition: Int) throws(ToolFailure) -> Bool { try !copies(of: partition).isEmpty }
 
-    /// The nodes whose copies of the partition reach the moment, each as a number.
+    /// The indices in `replays` of the nodes whose copies of the partition reach the moment.
     func holders(of partition: Int) throws(ToolFailure) -> [Int] {
         var holders: [Int] = []
         for (index, replay) in replays.enumerated() where replay.source.cut?.endsEarly != true {
@@ -155,7 +155,7 @@ final class PastSnapshot: SnapshotSource {
         try forEachState(origin: try replays[0].share(of: 0).node.origin, body)
     }
 
-    /// Those that reach the moment come first. Empty if there are none of them.
+    /// The nodes' copies of a partition, first those that reach the moment. Empty if none reaches it.
     private func copies(of partition: Int) throws(ToolFailure) -> [NodeReplay.Share] {
         var reaching: [NodeReplay.Share] = []
         var earlier: [NodeReplay.Share] = []

@@ -19,13 +19,14 @@ struct UndoMoment {
     /// By strong keyspace, the first excluded frame, which overrides the time.
     private(set) var strongFrames: [KeyspaceID: Stamp] = [:]
 
-    /// By archive, the partitions whose frame of `end` is in its log. Empty for a time.
+    /// For each archive, the partitions for which its log contains the frame that `end` names. Empty if `end` is only a
+    /// time.
     private(set) var loggedFrames: [PartitionSet] = []
 
     /// The same time for every partition.
     var withoutFrames: UndoMoment { UndoMoment(end: PastEnd(unixMilliseconds: end.unixMilliseconds)) }
 
-    /// A replay that waited for a frame which its log lacks would never stop.
+    /// `end`, restricted to the frames in one archive's log. A replay that waited for a missing frame would never stop.
     func end(inArchiveAt index: Int) -> PastEnd {
         PastEnd(
             unixMilliseconds: end.unixMilliseconds, frames: end.frames.filter { loggedFrames[index].contains($0.key) })

@@ -183,7 +183,8 @@ extension VisibleKey {
         return left.isEmpty ? nil : key
     }
 
-    /// A stream that RESTORE has written has different cells but the same payload. That shows no gaps.
+    /// Whether clients would see the same. A stream that RESTORE has written has other cells, so the DUMP payloads are
+    /// compared too, unless a stream has gaps, which a payload does not show.
     fileprivate func showsSame(as other: VisibleKey) -> Bool {
         deadline == other.deadline && fieldDeadlines == other.fieldDeadlines
             && (value == other.value

@@ -43,13 +43,14 @@ struct UndoTarget {
     }
     private var keepsLog: Bool { info["aof_enabled"] == "1" }
 
-    /// The mistake may be milliseconds old, and not in the files yet.
+    /// Waits for the node's log, because the write to undo may be milliseconds old and not in the files yet.
     func waitForLog() throws {
         guard keepsLog, info["a2_disk_full"] != "1" else { return }
         _ = try connection.ask("WAITAOF", "1", "0", "\(Self.patienceMilliseconds)")
     }
 
-    /// Known before the history is read, which a node with a full disk may have given up.
+    /// Describes the node's full disk, or nil. Available before the history is read, which such a node may have
+    /// deleted.
     var fullDisk: String? { fullDisk(in: info) }
 
     private func fullDisk(in info: InfoText) -> String? {

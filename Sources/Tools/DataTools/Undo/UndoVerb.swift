@@ -134,7 +134,7 @@ public enum UndoVerb {
         if case .time(let time) = request {
             return try search(ClusterHistory(fetchingFrom: connection, sinceUnixMilliseconds: time, tool))
         }
-        // Most mistakes are recent, and the whole history is many times larger.
+        // Searches the last hour first, because most mistakes are recent, and the whole history is many times larger.
         let hourAgo = SystemClock.wallMilliseconds - 3_600_000
         let recent = try ClusterHistory(fetchingFrom: connection, sinceUnixMilliseconds: hourAgo, tool)
         guard recent.hasCopies else { return try search(recent) }
@@ -265,7 +265,7 @@ public enum UndoVerb {
             if missing.isEmpty { continue }
             if record == .indexes { report.missingIndexCount = missing.count }
             report.say("search \(record) missing, to be restored: \(missing.count)")
-            // Otherwise the question about the keys has been answered.
+            // Asks only if no keys are written, because otherwise the user has already confirmed the undo.
             if writer != nil, report.plan.writeCount == 0 {
                 try report.tool.confirm("\(missing.count) search \(record) will be created.", question: "Undo?")
             }

@@ -25,7 +25,7 @@ public enum Completions {
             let info = try? connection.call("INFO", "a2", timeoutMilliseconds: 300).text
         else { return saved.names.filter { $0 == $0.shellWord } }
         let peers = (try? connection.peers(timeoutMilliseconds: 300)) ?? []
-        // A shell expands what it is offered.
+        // Offers only names without special characters, because the shell expands its completions.
         return Set(saved.names + peers.map(\.name) + [InfoText(info)["a2_name"] ?? ""]).filter { $0 == $0.shellWord }
             .sorted()
     }
@@ -117,7 +117,8 @@ struct CompletedCommand {
         flags =
             command.allFlags.map { CompletedFlag($0) }
             + (command.takesOptions ? OptionTable.rows.map(CompletedFlag.init) : [])
-        // The subcommand table cannot refer to itself, or to the command table.
+        // These words are added here, because the subcommand table can refer neither to itself nor to the command
+        // table.
         let words =
             switch command.name {
             case "help": Array(Set(Help.topics)).sorted()

@@ -24,7 +24,7 @@ public enum MonitoringFiles {
 
     private static func alert(for rule: FindingRule) -> String {
         let name = rule.code.description.split(separator: "-").map { $0.prefix(1).uppercased() + $0.dropFirst() }
-        // Restarts and elections pass within these times.
+        // Delays the alert for long enough that an ordinary restart or election does not fire it.
         let minutes = if case .lingering = rule.timing { 0 } else { rule.severity == .critical ? 1 : 5 }
         return """
                   - alert: A2\(name.joined())

@@ -19,7 +19,7 @@ public enum ServiceUnit {
                 throw UsageError("a unit needs an absolute path: \(flag.spelling)=/...")
             }
             let isNegated = flag.spelling == "--no-\(row.name)"
-            // The sign of a percentage must not begin a specifier.
+            // Doubles a trailing percent sign, which systemd would take for the start of a specifier.
             let value = flag.value.hasSuffix("%") && !flag.value.hasSuffix("%%") ? flag.value + "%" : flag.value
             command.append(isNegated ? flag.spelling : "\(flag.spelling)=\(value)")
         }

@@ -119,7 +119,7 @@ public struct Guide: Sendable {
         }
     }
 
-    /// Control characters mark the changes of font at first, because `Mdoc.text` would escape their backslashes.
+    /// Marks the font changes with control characters first, because `Mdoc.text` would escape the backslash of `\fB`.
     private static func mdocText(_ words: String) -> String {
         let marked = Mdoc.text(MarkdownBlock.inline(words, start: "\u{2}", end: "\u{3}"))
         return marked.map { $0 == "\u{2}" ? "\\fB" : $0 == "\u{3}" ? "\\fR" : String($0) }.joined() + "\n"

@@ -57,11 +57,11 @@ enum Fault: CaseIterable, Sendable {
     static let diskLosses: [Fault] = [
         .replace, .olderCopy, .rollback, .replaceInTurn, .leaveBesideJoiner, .damagedFile,
     ]
-    /// These take all that the guarantees allow, so no other fault overlaps them.
+    /// Each of these faults is the most that the guarantees tolerate, so no other fault overlaps them.
     static let exclusive: [Fault] = [.blackout, .expel, .clone, .moveDirectory, .poison] + diskLosses
     /// The faults that may happen during another fault.
     static let transient = allCases.filter { !(orderly + exclusive + [.interruptedLeave, .lose]).contains($0) }
-    /// These may happen at a probe.
+    /// The faults that `strike` may inject when a node reaches a probe in the code.
     static let strikes: [Fault] = [.kill, .powerLoss, .restart, .pause, .isolation]
 
     /// A node can have several faults at once, but only one in each of its parts. The network takes any number.
@@ -269,7 +269,8 @@ extension SimulatedCluster {
 
     func noteLoss(ofProcessOf node: SimulatedNode) {
         guard layout.fsync != "always" else { return }
-        // The two seconds are those in which the node has last been able to sync.
+        // The window of unsynced writes ends where a recent stall began, because the node could not sync during the
+        // stall.
         let stalls = node.stalls.filter { $0.upperBound > nowMilliseconds - Guarantees.unsyncedMillisecondsMax }
         let start = (stalls.map(\.lowerBound).min() ?? nowMilliseconds) - Guarantees.unsyncedMillisecondsMax
         guarantees.losses.append(Loss(node: node.id, excuse: .unsyncedWrites, period: start...nowMilliseconds))
@@ -342,7 +343,7 @@ extension SimulatedCluster {
         }
     }
 
-    /// Afterwards only a node's last writes can lack another copy.
+    /// Waits for replication, after which only a node's most recent writes can lack a second copy.
     func awaitReplication() {
         awaitPlacement()
         pass(milliseconds: 2000)

@@ -142,7 +142,8 @@ extension Scenario {
             && (layout.consistency != "quorum" || (layout.copies ?? layout.regions[0] + 1) >= 3)
     }
 
-    /// The same with one more member, which dies first and never returns. The steps that wait for it become replacements.
+    /// Adds a member that dies first and never returns. Faults that would have to wait for that member become
+    /// replacements.
     private mutating func loseMember() {
         layout.regions[0] += 1
         layout.options.append("replace-after=1")

@@ -32,7 +32,8 @@ extension SimulatedCluster {
         guarantees.losses.append(Loss(node: node.id, excuse: .unsentWrites, period: period))
     }
 
-    /// `body` asks for a switch, and returns the reply. After an error the switch may still be under way.
+    /// Records the period of an ADOPT, RELEASE or migration switch that `body` requests, so that the judge can allow
+    /// for disrupted requests. The period is longer after an error, because the operation may still be running.
     func switching(_ service: Service, _ body: () -> ReplyValue) -> ReplyValue {
         let start = nowMilliseconds
         let index = guarantees.switches.count
@@ -114,7 +115,7 @@ extension SimulatedCluster {
     /// Every problem that A2.HEALTH reports must end, unless its cause is still there.
     func awaitHealth() {
         var explained: Set<Finding.Code> = []
-        // Only forgetting waits for every member, but joins and moves end with it.
+        // A dead member blocks only the dropping of metadata, but joins and moves need that step to finish.
         if !lostNodes.isEmpty {
             explained = [
                 .nodeUnreachable, .isolated, .memberJoining, "partitions-moving", "stability-stalled", "copies-missing",

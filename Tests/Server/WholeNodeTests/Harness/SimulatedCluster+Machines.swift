@@ -51,7 +51,8 @@ extension SimulatedCluster {
 
     // MARK: Directories
 
-    /// The node stops or crashes, and starts on an earlier state of its disk: from a snapshot of the volume, or from a copy of the files.
+    /// The node stops or crashes, and starts on an earlier state of its disk: a snapshot of the volume if `isInPlace`,
+    /// or else a copy of the files.
     func setBack(_ node: SimulatedNode, isInPlace: Bool, milliseconds: Int) {
         guard survivesDiskLoss else { return }
         awaitPlacement()

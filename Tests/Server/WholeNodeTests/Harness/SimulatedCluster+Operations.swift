@@ -9,7 +9,7 @@ import A2RESPClient
 import A2Simulator
 
 extension SimulatedCluster {
-    /// `operation` returns its error.
+    /// `operation` returns its error, or nil if it succeeds.
     private func attempt(at node: SimulatedNode, _ operation: @escaping (SimulatedNode) -> String?) {
         let start = nowMilliseconds
         guard let error = operation(node) else { return }

@@ -20,7 +20,7 @@ final class SimulatedNode {
     var isAskedToStop = false
     /// False once the node has left or was expelled.
     var isMember = true
-    /// Faults are working on these, so no other picks them.
+    /// The parts of the node that a fault currently affects. No other fault picks these parts.
     var busyParts: Set<Fault.Part> = []
     /// With a name, the cluster assigns the node id.
     var name: String?
@@ -29,7 +29,7 @@ final class SimulatedNode {
     var hasSeeds = true
     /// When its last process was started.
     var startMilliseconds: Int64 = 0
-    /// The same, or when it has last come back from a pause that its peers could notice, or from a full disk.
+    /// When the node last started, or last recovered from a full disk or from a pause that its peers could notice.
     var returnMilliseconds: Int64 = 0
     /// The periods in which it was paused, or its disk hung.
     var stalls: [ClosedRange<Int64>] = []
@@ -39,7 +39,7 @@ final class SimulatedNode {
     var forksOfClones: Int64 = 0
     /// The node whose disk and configuration this machine has got.
     var original: SimulatedNode?
-    /// Of all its processes.
+    /// The log lines of all processes that this node has run.
     var log: [String] = []
 
     init(_ machine: SimMachine, region: Int) {
@@ -84,7 +84,8 @@ final class SimulatedCluster {
     var calmCount = 0
     /// When the faults under way will have ended.
     var repairMilliseconds: Int64 = 0
-    /// What operations have left for the quiet end of the run, and for the time when all copies agree.
+    /// The steps that operations have deferred to the quiet end of the run, and the checks deferred until all copies
+    /// agree.
     var finalSteps: [() -> Void] = []
     var finalChecks: [() -> Void] = []
     /// Whether an operator adopts and releases the keys of `Service.converted`.
@@ -159,12 +160,12 @@ final class SimulatedCluster {
 
     var nowMilliseconds: Int64 { scheduler.nowNanoseconds / 1_000_000 }
 
-    /// By a clock that is right.
+    /// The true Unix time, without the error of any node's clock.
     var unixMilliseconds: Int64 { SimProcess.unixStartMilliseconds + nowMilliseconds }
 
     func pass(milliseconds: Int) { clients?.sleep(microseconds: milliseconds * 1000) }
 
-    /// Runs `body` on a thread of its own. The result waits for its end.
+    /// Runs `body` on a thread of its own. Returns a function that waits for that thread to end.
     @discardableResult
     func concurrently(_ body: @escaping () -> Void) -> () -> Void {
         let thread = clients?.startThread(name: "client", stackBytes: 1 << 20, body) ?? 0
@@ -291,7 +292,8 @@ final class SimulatedCluster {
             expect(
                 !["impossible", "malformed"].contains(where: line.contains), "node \(node.id) rejects a peer: \(line)")
             guard line.hasPrefix("<3>") else { return }
-            // A node that has just been paused logs what it had to say before.
+            // A line that is logged just after a pause may have been caused before it, so it is dated at the start of
+            // the pause.
             let time = node.stalls.last { $0.upperBound > nowMilliseconds - 1000 }?.lowerBound ?? nowMilliseconds
             let allowed = node.allowedErrors.filter { time <= $0.untilMilliseconds }.flatMap(\.texts)
             expect((allowed + expectedErrors).contains(where: line.contains), "node \(node.id) logs \(line)")

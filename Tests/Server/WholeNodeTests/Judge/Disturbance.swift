@@ -17,7 +17,7 @@ enum Service: Sendable {
 /// A call, or all calls that have led to an answer.
 struct Request {
     let node: Int
-    /// The request needs all of them.
+    /// The request needs all of these services.
     var services: [Service]
     var partitions = PartitionSet.all
     var time: ClosedRange<Int64>
@@ -59,7 +59,7 @@ struct Disturbance {
 
     var period: ClosedRange<Int64> { startMilliseconds...endMilliseconds }
 
-    /// The node that all links of such a half failure have in common.
+    /// The node that cannot be dialled, which is the one that all affected links share; nil for any other disturbance.
     var undialableNode: Int? {
         guard kind == .halfFailure, links.count > 1 else { return nil }
         return links.first?.ends.first { node in links.allSatisfy { $0.ends.contains(node) } }
@@ -74,7 +74,7 @@ struct Disturbance {
 struct Loss {
     let node: Int
     let excuse: Excuse
-    /// When they were acknowledged.
+    /// The period in which the writes that may be lost were acknowledged.
     let period: ClosedRange<Int64>
 }
 

@@ -26,11 +26,11 @@ struct Guarantees {
     /// The periods in which a conversion or a migration may have been switching.
     var switches: [(service: Service, period: ClosedRange<Int64>)] = []
     var clockErrors: [(node: Int, period: ClosedRange<Int64>, milliseconds: Int64)] = []
-    /// When a process has started in a cluster of one or two members.
+    /// The times at which a process started in a cluster of only one or two members.
     var startsWithoutThirdClock: [Int64] = []
-    /// A node has gone as soon as the successor of another was ready.
+    /// Whether a node was replaced as soon as the replacement of another one was ready.
     var hasReplacedInHurry = false
-    /// A node was expelled without the operator's word that it has stopped.
+    /// Whether a node was expelled without the operator's confirmation that it had stopped.
     var hasExpelledInDoubt = false
 
     init(_ layout: Layout) { self.layout = layout }
@@ -112,7 +112,8 @@ struct Guarantees {
         return service == .quorum && hasLostSecondCopy(request) ? .secondLostCopy : nil
     }
 
-    /// The time in which the other nodes notice a fault and go around it. They do not go around slowness or full memory.
+    /// The excuse for a call made while the other nodes are still noticing a fault and routing around it; nil if there
+    /// is none. They never route around slowness or full memory.
     private func excuse(
         whileAdaptingTo disturbance: Disturbance, during time: ClosedRange<Int64>, _ places: ArraySlice<Placement>,
         _ all: [Disturbance]
@@ -177,17 +178,18 @@ struct Guarantees {
         return isSettled && !disturbances.contains { $0.impairment.overlaps(time) } ? nil : .everyMember
     }
 
-    /// `spell` is the time in which the client has had nothing but OOM.
+    /// `spell` is the period in which the client has got only OOM errors.
     func excuse(forOutOfMemoryDuring spell: ClosedRange<Int64>) -> Excuse? {
         guard layout.evictionPolicy != nil else { return nil }
-        // An eviction frees its memory once every member has it.
+        // An eviction frees its memory only once every member has received it.
         let start = disturbances(during: spell).reduce(spell.lowerBound) { max($0, $1.impairment.upperBound) }
         return spell.upperBound - start <= Self.evictionMillisecondsMax ? .eviction : nil
     }
 
     // MARK: Stale answers
 
-    /// Whether an answer may come from an earlier state, which lacks writes that the client made within `request.time`.
+    /// The excuse, if any, for an answer from an earlier state, which lacks writes that the client made within
+    /// `request.time`.
     func excuse(forStaleAnswerTo request: Request) -> Excuse? {
         guard request.services.contains(.spread) else { return excuse(forLossOf: request) }
         let recent = disturbances.filter { $0.impairment.overlaps(request.time) }
@@ -202,7 +204,8 @@ struct Guarantees {
         return failure.links.isEmpty ? .failedHolder : .twoHomes
     }
 
-    /// Whether a read may miss a write of another client that is older than `replicationMillisecondsMax`.
+    /// The excuse, if any, for a read that misses another client's write that is older than
+    /// `replicationMillisecondsMax`.
     func excuse(forMissing write: Request, in read: Request) -> Excuse? {
         if let excuse = excuse(forLossOf: write) { return excuse }
         let recent = disturbances(during: read.time)
@@ -217,7 +220,7 @@ struct Guarantees {
         return isDisturbed ? .recentWrite : nil
     }
 
-    /// Whether two workers may have got the same job.
+    /// The excuse, if any, for two workers getting the same job.
     func excuse(forRepetitionOf first: Request, by second: Request) -> Excuse? {
         if second.services == [.strong] { return nil }
         if let excuse = excuse(forLossOf: first) { return excuse }
@@ -239,7 +242,7 @@ struct Guarantees {
 
     // MARK: Losses
 
-    /// Whether a crash or the loss of a machine may have taken this acknowledged write with it.
+    /// The excuse, if any, for the loss of this acknowledged write in a crash or with a lost machine.
     func excuse(forLossOf write: Request) -> Excuse? {
         guard write.services != [.strong], case let near = losses.filter({ $0.period.overlaps(write.time) }),
             !near.isEmpty
@@ -263,7 +266,8 @@ struct Guarantees {
 
     var excuseForUnknownSigner: Excuse? { layout.hasSecret && hasReplacedInHurry ? .unknownSigner : nil }
 
-    /// With fewer than three clocks, the time that a process finds in its first seconds dates its backups for ten minutes.
+    /// Whether backups may have wrong times. With fewer than three clocks, a process dates its backups for ten minutes
+    /// by the time that it read in its first seconds.
     var hasMisdatedBackups: Bool {
         clockErrors.contains { error in
             abs(error.milliseconds) > 45 && startsWithoutThirdClock.contains { error.period.overlaps($0...$0 + 3000) }
@@ -280,7 +284,8 @@ struct Guarantees {
         }.max() ?? 0
     }
 
-    /// Whether a restore to `time` may miss a write, if it lacks the backups of these nodes.
+    /// The excuse, if any, for a restore to `time` that misses a write. `lacking` lists the nodes whose backups are
+    /// missing.
     func excuse(forRestoreWithout write: Request, at time: Int64, lacking: [Int]) -> Excuse? {
         guard !lacking.isEmpty else { return nil }
         let period = write.time.lowerBound...max(time, write.time.upperBound)

@@ -2,11 +2,11 @@
 
 struct Tally: Equatable, Codable {
     struct Replies: Equatable, Codable {
-        /// Without those of failed nodes.
+        /// The number of replies, excluding those of failed nodes.
         var count = 0
-        /// An excuse has accepted an error, a delay or a stale answer.
+        /// The number of errors, delays and stale answers that an excuse has covered.
         var excusedCount = 0
-        /// An excuse would have accepted an error.
+        /// The number of calls for which an error would have been excused.
         var excusableCount = 0
     }
 

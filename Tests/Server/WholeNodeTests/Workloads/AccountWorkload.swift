@@ -12,9 +12,9 @@ final class AccountWorkload: ClientWorkload {
         let tag: String
         var attempted: Set<Int> = []
         var acknowledged: [(number: Int, request: Request)] = []
-        /// For each of `singleIncrements`, the acknowledged ones, and how many more may have run.
+        /// For each of `singleIncrements`, the acknowledged requests, and the number of further ones that may have run.
         var singles = [(acknowledged: [Request], uncertainCount: Int)](repeating: ([], 0), count: 4)
-        /// By the number in an entry of the stream.
+        /// The requests that have received each entry of the stream, by the number in that entry.
         var deliveries: [Int: [Request]] = [:]
     }
 

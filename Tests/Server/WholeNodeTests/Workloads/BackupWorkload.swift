@@ -131,7 +131,7 @@ final class BackupWorkload: ClientWorkload {
         let present = cluster.store.copy()
         for store in copies.suffix(1) + [present] {
             var periods = cluster.restorablePeriods(in: store).filter { $0.upperBound < cluster.unixMilliseconds }
-            // Such backups also offer the time before the first one.
+            // Misdated backups also offer times before the first backup, which are left out here.
             if cluster.guarantees.hasMisdatedBackups {
                 periods = periods.filter { $0.upperBound >= firstUnixMilliseconds }
                     .map { $0.clamped(to: firstUnixMilliseconds...$0.upperBound) }
@@ -231,7 +231,7 @@ extension SimulatedCluster {
         expect(backup("list " + SimStore.path, on: self[1]).isSuccess, "the first backup restores nothing")
     }
 
-    /// The document among the warnings.
+    /// Parses the JSON document in a tool's output, skipping its warnings; null if there is none.
     private func document(in output: String) -> JSONValue {
         let lines = output.split(separator: "\n").filter { !$0.hasPrefix("a2") && !$0.hasPrefix("warning") }
         return (try? JSONReader.read(lines.joined())) ?? .null

@@ -41,7 +41,7 @@ final class ConversionWorkload: ClientWorkload {
         isConverting = false
     }
 
-    /// Returns the error.
+    /// Runs the next conversion. Returns its error, or nil if it succeeds.
     private func convert(_ client: SimulatedClient) -> String? {
         let line =
             client.call("A2.KEYSPACE OF v:").isNull ? "A2.KEYSPACE ADOPT v PREFIX v: FORCE" : "A2.KEYSPACE RELEASE v"

@@ -40,7 +40,7 @@ final class MigrationWorkload: ClientWorkload {
         )
     }
 
-    /// Switches in the direction that is due, and returns why that has failed.
+    /// Switches to a2, or back to Redis if already switched. Returns the error, or nil if it succeeds.
     private func turn(_ client: SimulatedClient) -> String? {
         let wasSwitched = status(client).isSwitched
         let line = wasSwitched ? "A2.MIGRATION BACK \(redis.machine.host) 6379 DATABASES 0:5" : "A2.MIGRATION SWITCH"
@@ -85,7 +85,8 @@ final class MigrationWorkload: ClientWorkload {
         }
     }
 
-    /// The way back succeeds if it is due, and then the switch. A full cache has no room for the source's data.
+    /// Checks that the way back succeeds if the data is switched, and then the switch itself. Skipped for a cache,
+    /// which may have no room for the source's data.
     func finish() {
         let node = cluster.members[0]
         let client = cluster.client(node.id)

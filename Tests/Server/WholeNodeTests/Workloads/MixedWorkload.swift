@@ -107,7 +107,7 @@ final class MixedWorkload: ClientWorkload {
         return cluster.pick(writes)
     }
 
-    /// Returns whether the client still knows its keys.
+    /// Makes one call. Returns false if a fault has left the client unsure of the state of its keys.
     private func call(_ client: JudgedClient, _ keys: inout Keys) -> Bool {
         let steps = (0...cluster.random(below: 6)).map { _ in step(&keys) }
         guard var replies = client.run(steps.flatMap(\.commands)).replies?[...] else { return false }

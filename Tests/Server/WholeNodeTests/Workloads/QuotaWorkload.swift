@@ -3,7 +3,7 @@ import A2RESP
 import A2RESPClient
 
 final class QuotaWorkload: ClientWorkload {
-    /// By key.
+    /// The period of each admitted call, by the index of the key.
     private(set) var admissions: [[ClosedRange<Int64>]]
     let cluster: SimulatedCluster
 

@@ -23,12 +23,13 @@ final class ReadinessWorkload: ClientWorkload {
         var text: String { "node \(node.id) answers PING with \(ping.leaves) and A2.READY with \(readiness.leaves)" }
     }
 
-    /// Since when all probes of a node have shown the same.
+    /// For each state of a node, the time since which all its probes have shown that state; nil if the last probe did
+    /// not.
     private struct Spells {
         var readyMilliseconds: Int64?
         var unreadyMilliseconds: Int64?
         var refusingMilliseconds: Int64?
-        /// The node has stepped back, and no other is ready.
+        /// Since when the node has been unready while no other node is ready.
         var desertedMilliseconds: Int64?
     }
 
@@ -132,7 +133,8 @@ final class ReadinessWorkload: ClientWorkload {
         }
     }
 
-    /// When the first write of the peer's present process that the probe has not seen was acknowledged.
+    /// When the oldest write that the probe lacks was acknowledged, among those of the peer's current process. Nil if
+    /// it lacks none, apart from excused losses.
     private func oldestMissing(of peer: SimulatedNode, in probe: Probe) -> Int64? {
         guard let values = probe.beacons, peer.id <= values.count else { return nil }
         let seen = values[peer.id - 1].text.flatMap { Int64($0) } ?? 0

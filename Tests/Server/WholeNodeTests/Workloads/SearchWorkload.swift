@@ -9,7 +9,7 @@ final class SearchWorkload: ClientWorkload {
         let owner: Int
         let sinceMilliseconds: Int64
         var numbers: [String: Int] = [:]
-        /// By key, the numbers that any part of its writes can have left.
+        /// By key, the numbers that the document may have if only some of its writes were applied.
         var earlier: [String: Set<Int>] = [:]
     }
 
@@ -69,7 +69,7 @@ final class SearchWorkload: ClientWorkload {
         return Documents(owner: ownerCount, sinceMilliseconds: cluster.nowMilliseconds)
     }
 
-    /// Like `query`, returns whether the client still knows its documents.
+    /// Returns false, as `query` does, if a fault has left the client unsure of the state of its documents.
     private func write(_ client: JudgedClient, _ documents: inout Documents) -> Bool {
         let key = "\(prefix)\(documents.owner):\(cluster.random(below: 4))"
         var number: Int?

@@ -106,7 +106,7 @@ final class SessionWorkload: ClientWorkload {
         }
     }
 
-    /// Returns whether the client still knows its keys.
+    /// Makes one call. Returns false if a fault has left the client unsure of the state of its keys.
     private func call(_ client: JudgedClient, _ keys: inout Keys) -> Bool {
         let isTransaction = cluster.random(below: 5) == 0
         let common = tag(keys)

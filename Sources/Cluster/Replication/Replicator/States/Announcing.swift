@@ -52,7 +52,8 @@ struct CutsEntered {
         hasNews = true
     }
 
-    /// Once the logged fences cover every write in the log, later ones add nothing and would fill an idle node's disk.
+    /// Whether the cut or the fences should be logged. Once the logged fences cover every write in the log, later ones
+    /// add nothing and would fill an idle node's disk.
     func lacks(cut newCut: Stamp, fences newFences: VersionVector) -> Bool {
         hasNews || isWorthEntering(newCut, over: cut)
             || newFences.stamps.contains { isWorthEntering($0, over: fences[$0.replica]) }

@@ -10,7 +10,8 @@ struct Departures {
     private(set) var unfinished: [Replica] = []
     /// The other members when the comparisons began.
     private var members: [MemberEntry] = []
-    /// Unreachable members are awaited too, since the cut waits for them anyway.
+    /// The members that have yet to be compared with. Unreachable ones are included, since the cut waits for them
+    /// anyway.
     private var awaited: [Replica] = []
     private var steps: [(gone: Replica, step: Step, unixMilliseconds: Int64)] = []
 

@@ -11,7 +11,7 @@ struct StreamPlace: Equatable {
 }
 
 extension PeerLink {
-    /// Inlined, it crashes the optimizer of Swift 6.3.
+    /// Not inlined, because that crashes the optimizer of Swift 6.3.
     var streamPlace: StreamPlace {
         @inline(never) get { StreamPlace(cursor: sending.cursor, largeFrameBytes: sending.largeFrame?.sentBytes) }
     }
@@ -51,7 +51,7 @@ extension PeerLink {
         /// Set while the peer is served from the log, because the cursor has fallen out of the backlog.
         var fromLog: LogCatchUp?
         var filter = StreamFilter()
-        /// Far more than `RepairPlan` asks for at a time.
+        /// The limit on a peer's queued state requests; far more than `RepairPlan` asks for at a time.
         static let exportsMax = 64
 
         mutating func notePositionSent() {

@@ -66,7 +66,8 @@ struct WriteRecovery {
         phase = .confirming
     }
 
-    /// A complete disk does not end an earlier doubt: another run may have used the replica id before.
+    /// Records whether all peers have answered. If some have not, a complete disk does not end an earlier doubt,
+    /// because another run may have used the replica id before.
     mutating func noteAnswers(areComplete: Bool) { isUnsure = !areComplete && (isUnsure || !isWhole) }
 
     mutating func prepareOpening() {
@@ -81,7 +82,7 @@ struct WriteRecovery {
         return true
     }
 
-    /// Something else keeps the write gate closed from now on.
+    /// Ends the recovery without opening the write gate, which stays closed for another reason.
     mutating func giveUp() { phase = .decided }
 
     mutating func doubtDisk() {
