@@ -117,6 +117,8 @@ def spread_undo():
     until(lambda: first.call(CREATE) == b"OK")
     fill(first)
     until(lambda: all(node.call("FT.SEARCH i * LIMIT 0 0") == [COUNT] for node in nodes))
+    # A dictionary survives the flush, in the same key as the definitions.
+    assert first.call("FT.DICTADD words one") == 1
     assert first.call("SET {a2}neighbour 1") == first.call("FLUSHALL") == b"OK"
     assert (done := a2(f"undo flush --yes --node :{first.port}")).returncode == 0, done
     assert first.call("FT._LIST") == [b"i"], done

@@ -23,9 +23,6 @@ struct UndoMoment {
     /// time.
     private(set) var loggedFrames: [PartitionSet] = []
 
-    /// The same time for every partition.
-    var withoutFrames: UndoMoment { UndoMoment(end: PastEnd(unixMilliseconds: end.unixMilliseconds)) }
-
     /// `end`, restricted to the frames in one archive's log. A replay that waited for a missing frame would never stop.
     func end(inArchiveAt index: Int) -> PastEnd {
         PastEnd(

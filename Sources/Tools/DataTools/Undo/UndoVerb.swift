@@ -249,13 +249,29 @@ public enum UndoVerb {
         func entries(in state: [UInt8]) throws -> [[SystemDefinition.Entry]] {
             try state.readingRecords { visit in records.map { $0.entries(in: visit) } }
         }
-        var former = try entries(in: past.state(SystemDefinition.partition))
-        if former.joined().isEmpty, past.moment.databases != nil, past.archive.isSpread {
-            // Every home removes the definitions, possibly before the flush has reached their partition.
-            let keys = KeySelection(pattern: records[0].row.key.name)
+        let tool = report.tool
+        func entries(before unixMilliseconds: Int64) throws -> [[SystemDefinition.Entry]] {
             let earlier = try PastSnapshot(
-                past.history, keyspaces: [], moment: past.moment.withoutFrames, keys: keys, tool: report.tool)
-            former = try entries(in: earlier.state(SystemDefinition.partition))
+                past.history, keyspaces: [], moment: UndoMoment(end: PastEnd(unixMilliseconds: unixMilliseconds)),
+                keys: KeySelection(pattern: records[0].row.key.name), tool: tool)
+            return try entries(in: earlier.state(SystemDefinition.partition))
+        }
+        var former = try entries(in: past.state(SystemDefinition.partition))
+        if past.moment.databases != nil, past.archive.isSpread, let place = records.firstIndex(of: .indexes),
+            former[place].isEmpty
+        {
+            // Every home removes the indexes, possibly before the flush has reached their partition. A home without
+            // keys can even do so before any frame of the flush, and the log cannot tell that from FT.DROPINDEX.
+            let start = past.moment.end.unixMilliseconds
+            former = try entries(before: start)
+            if former[place].isEmpty, let earlier = try? entries(before: start - 1000) {
+                for index in earlier[place] {
+                    let command = index.creation.map { String(decoding: $0, as: UTF8.self).shellWord }
+                    tool.warn(
+                        "the search index \(DiffVerb.quoted(index.name)) was removed within a second before the flush, "
+                            + "and is not restored. If you did not drop it, run: \(command.joined(separator: " "))")
+                }
+            }
         }
         if former.joined().isEmpty { return }
         let present = try entries(in: target.present.crdtState(SystemDefinition.partition))
