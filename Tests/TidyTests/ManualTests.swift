@@ -35,9 +35,9 @@ import Testing
         }
     }
 
-    @Test("Every test that a2-guarantees(7) cites exists")
-    func evidence() throws {
-        let page = try #require(SourceTree.all.first { $0.path == "Sources/Tools/Guides/a2-guarantees.md" })
+    @Test("Every test that a page cites exists", arguments: ["a2-guarantees", "a2-changes"])
+    func evidence(name: String) throws {
+        let page = try #require(SourceTree.all.first { $0.path == "Sources/Tools/Guides/\(name).md" })
         let cited = page.text.matches(of: /`(\w+Tests)\/(\w+)/)
         #expect(cited.count > 20)
         for match in cited {
