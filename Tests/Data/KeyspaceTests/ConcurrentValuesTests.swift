@@ -120,6 +120,27 @@ extension FleetNode {
             #expect(compactCount > 500, "few cells ever had concurrent values, so little was tested")
         }
 
+        @Test("A DEL wins over a concurrent PFADD to a HyperLogLog that had lost to another value")
+        func hiddenHyperLogLog() {
+            var writers = Writers([])
+            let now = PartitionBench.start
+            let nodes = writers.nodes
+            func add(register: UInt8, at time: Int64) {
+                nodes[0].write(time) { bench in
+                    bench.with([115]) { key in [0, register, 1].withView { key.raise($0) } }
+                }
+            }
+            var registers: [UInt8] = []
+            PatchOperation.raise([0, 1, 1]).apply(to: &registers)
+            nodes[0].write(now) { bench in bench.with([115]) { key in registers.withView { key.set(.bytes($0)) } } }
+            nodes[1].set("s", "text", 1)
+            writers.deliver(from: 0, to: 1, now + 2)
+            nodes[1].delete("s", 3)
+            add(register: 2, at: now + 4)
+            writers.deliver(from: 0, to: 1, now + 5)
+            #expect(nodes[1].shown("s") == "nil until -")
+        }
+
         private func compare(seed: UInt64, _ compactCount: inout Int) throws {
             var random = SeededRandom(seed: seed)
             var both = [Writers([]), Writers(.composesAll)]

@@ -30,8 +30,9 @@ extension PartitionBench {
         let bytes = Array(UnsafeRawBufferPointer(start: owner.address, count: owner.allocatedBytes))
         guard owner.waits, case let (marks?, cells) = ClosedCollection(owner: owner).parts else { return bytes }
         // The header has the length of the value at offset 16.
-        let head = bytes[..<16] + bytes[20...(owner.valueAddress - owner.address)]
-        return head + Array("\(marks.stamp)".utf8) + marks.value.array + cells.array
+        var kept = Array(bytes[...(owner.valueAddress - owner.address)])
+        kept.removeSubrange(16..<20)
+        return [kept, Array("\(marks.stamp)".utf8), marks.value.array, cells.array].flatMap { $0 }
     }
 
     fileprivate func settleAll() {

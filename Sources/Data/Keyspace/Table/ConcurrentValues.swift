@@ -97,9 +97,11 @@ struct ConcurrentValues {
 
     private var loserBytes: Int { (0..<count - 1).reduce(0) { $0 + Self.loserHeadBytes + values[$1].text.count } }
 
+    /// A DEL looks only at the latest value, so it would begin no epoch for a HyperLogLog among the losers.
     private var fitsEntry: Bool {
         count > 1 && loserBytes <= MarkedValue.loserBytesMax
             && values[count - 1].text.count < Limits.sharedValueBytesMin
+            && (0..<count - 1).allSatisfy { HyperLogLog.form(of: values[$0].text) == nil }
     }
 
     /// The losers are copied first, because storing frees the entry that they may point into.
