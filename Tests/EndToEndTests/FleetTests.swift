@@ -21,6 +21,9 @@ extension EndToEnd {
             "--force keeps the old state until the new one is complete", arguments: ["forced_restore", "forced_setup"])
         func forced(name: String) throws { try runSteps(name, of: "backups.py") }
 
+        @Test("Retention keeps the last intact backup if a later one has lost an object")
+        func lostFull() throws { try runSteps("lost_full", of: "backups.py") }
+
         @Test("A restore fails if its target evicts keys")
         func smallTarget() throws { try runSteps("small_target", of: "backups.py") }
     }

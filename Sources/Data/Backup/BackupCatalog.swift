@@ -166,16 +166,30 @@ public struct BackupCatalog {
 
     /// The expired backups that `node` may delete: its own, and those of nodes that have sent nothing since `time`.
     /// Without a node, those of all.
-    public func expired(of clusterID: String, beforeUnixMilliseconds time: Int64, by node: UInt8?) -> [String] {
+    public func expired(of clusterID: String, beforeUnixMilliseconds time: Int64, by node: UInt8?) throws -> [String] {
         let own = backups.filter { $0.clusterID == clusterID }
         let active = Set(own.filter { node != nil && $0.node != node && $0.untilUnixMilliseconds >= time }.map(\.node))
-        var ids = (own.filter(\.isExpired) + timeline(of: clusterID).dispensable(before: time))
-            .filter { !active.contains($0.node) }.map(\.id)
+        let old = timeline(of: clusterID).dispensable(before: time).filter { !active.contains($0.node) }.map(\.id)
+        let needed: Set<String> = try old.isEmpty ? [] : neededAfterLoss(of: clusterID, beforeUnixMilliseconds: time)
+        var ids = own.filter { $0.isExpired && !active.contains($0.node) }.map(\.id)
+        ids += old.filter { !needed.contains($0) }
         // An upload may still be running, however short the retention is.
         ids += unfinished.filter {
             $0.hasPrefix(clusterID) && (BackupIndex.parts(of: $0)?.fromUnixMilliseconds ?? .max) < time - 86_400_000
         }
         return ids
+    }
+
+    /// The backups that restores still need if the latest time lacks an object, which its indexes do not show.
+    /// Otherwise empty. Listing the objects of all backups is slow, so it is done only after a loss.
+    private func neededAfterLoss(of clusterID: String, beforeUnixMilliseconds time: Int64) throws -> Set<String> {
+        let latest = (timeline(of: clusterID).latest?.sources ?? []).map(\.id)
+        var checked = self
+        try checked.findMissingObjects { latest.contains($0.id) }
+        if checked.damage == damage { return [] }
+        try checked.findMissingObjects { $0.clusterID == clusterID && !latest.contains($0.id) }
+        let intact = checked.timeline(of: clusterID)
+        return Set(intact.backups.map(\.id)).subtracting(intact.dispensable(before: time).map(\.id))
     }
 
     /// Marks the backup as expired, and returns its objects in the order in which to delete them.

@@ -383,5 +383,20 @@ def disaster():
     assert "SignatureDoesNotMatch" in tool(f"backup list {store}", 3)
 
 
+def lost_full():
+    node = Node(FLAGS)
+    store = schedule(node)
+    tool(f"backup run --node :{node.port}")
+    for _ in range(4):
+        await_backup(store)
+    node.kill()
+    old, new = (backup["id"] for backup in listing(store)["backups"])
+    assert old in tool(f"backup prune {store} --keep 1s --dry-run")
+    os.remove(f"store/full/{new}")
+    assert "Deleted 0" in tool(f"backup prune {store} --keep 1s --yes")
+    assert "latest time" in tool(f"backup prune {store} --backup {old} --yes", 1)
+    tool(f"backup verify {store} --without {new}")
+
+
 if __name__ == "__main__":
     run(globals())

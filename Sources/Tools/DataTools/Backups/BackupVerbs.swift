@@ -117,10 +117,12 @@ public enum BackupVerbs {
     private static func idsToPrune(in catalog: BackupCatalog, _ tool: Tool) throws -> Set<String> {
         if tool.has("backup") {
             let ids = Set(try tool.arguments.values("backup").flatMap(catalog.existingIDs))
-            var rest = catalog
+            var checked = catalog
+            if !tool.has("force") { try checked.findMissingObjects { _ in true } }
+            var rest = checked
             rest.ignore(ids)
             for cluster in catalog.clusterIDs where !tool.has("force") {
-                let latest = [catalog, rest].map { $0.timeline(of: cluster).latest?.unixMilliseconds ?? 0 }
+                let latest = [checked, rest].map { $0.timeline(of: cluster).latest?.unixMilliseconds ?? 0 }
                 guard latest[1] < latest[0] else { continue }
                 throw ToolFailure.refused(
                     "the latest time could no longer be restored. Nothing was changed. Add --force")
@@ -136,7 +138,7 @@ public enum BackupVerbs {
         // As on the nodes, a backup expires only if it is old both by the wall clock and by the nodes' running time.
         let proven = Set(timeline.backups.map(\.node)).compactMap { timeline.time(runningFor: milliseconds, on: $0) }
         let time = min(proven.max() ?? 0, SystemClock.wallMilliseconds - milliseconds)
-        return Set(catalog.expired(of: cluster, beforeUnixMilliseconds: time, by: nil))
+        return Set(try catalog.expired(of: cluster, beforeUnixMilliseconds: time, by: nil))
     }
 }
 
