@@ -67,5 +67,27 @@ extension EndToEnd {
                 #expect(try poll(forSeconds: 40) { try mesh.info(number, "a2_peers_up") == 2 }, "\(mesh.log(number))")
             }
         }
+
+        @Test("A node that starts empty at the address of a member that is down loses no write that only this one has")
+        func addressOfAbsentMember() throws {
+            let mesh = try Mesh.restartable(3)
+            #expect(try poll(forSeconds: 40) { try mesh.info(1, "a2_peers_up") == 2 }, "\(mesh.log(1))")
+            mesh.end(0, SIGTERM)
+            _ = try mesh.connect(2).call("INCRBY", "count", "100")
+            let witness = try mesh.connect(1)
+            #expect(try poll(forSeconds: 40) { try witness.call("GET", "count").string == "100" })
+            mesh.end(1, SIGTERM)
+            mesh.kill(2)
+            try mesh.start(0)
+            mesh.directories[2] = directory.file("empty")
+            mesh.peerPorts[2] = mesh.peerPorts[1]
+            try mesh.move(1)
+            try mesh.start(2)
+            try mesh.waitUntilWritable(2)
+            _ = try mesh.connect(2).call("INCRBY", "count", "10")
+            try mesh.start(1)
+            try mesh.waitUntilEqual()
+            #expect(try mesh.connect(0).call("GET", "count").string == "110")
+        }
     }
 }

@@ -72,8 +72,7 @@ extension Replicator {
         if faults.contains(.noGate) { return openGate(isSure: true, now) }
         // Pending departures must end first: peers may have received writes of a departed replica since they answered,
         // so they are asked once more.
-        let isSure =
-            departures.isEmpty && network.targets.allSatisfy { $0.isSelf || network.isDeserted($0) || hasTold($0) }
+        let isSure = departures.isEmpty && haveAllTold
         // The process that holds this node's id may be its own previous run, which the peers will time out soon. If
         // not, this node must not write under that id.
         let taken = network.targets.first(where: \.refusesAsDuplicate)
@@ -103,6 +102,12 @@ extension Replicator {
 
     func hasWaitedBriefly(_ now: Moment) -> Bool {
         recovery.deadlineMilliseconds - now.monotonicMilliseconds <= settings.timing.recoveryMilliseconds * 9 / 10
+    }
+
+    /// The dial targets do not cover the members: this node or another may now have the address of one that is down.
+    private var haveAllTold: Bool {
+        network.targets.allSatisfy { $0.isSelf || network.isDeserted($0) || hasTold($0) }
+            && membersWhoHaveNotTold.isEmpty
     }
 
     private var membersWhoHaveNotTold: [MemberEntry] {

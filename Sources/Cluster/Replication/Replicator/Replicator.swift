@@ -116,7 +116,9 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         for entry in network.members.present where entry.node != nodeID {
             network.addTarget(entry.address)
         }
-        let asks = network.formation.isJoining || !network.targets.isEmpty && (network.hasEverMet || !wasStandalone)
+        // A member has no dial target if this node has taken over its address.
+        let hasPeers = !network.targets.isEmpty || network.members.present.contains { $0.node != nodeID }
+        let asks = network.formation.isJoining || hasPeers && (network.hasEverMet || !wasStandalone)
         if asks || network.hasEverMet { startCountingPartitions() }
         resumeDepartures()
         if network.formation.isDeparted {
