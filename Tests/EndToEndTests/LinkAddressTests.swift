@@ -89,5 +89,19 @@ extension EndToEnd {
             try mesh.waitUntilEqual()
             #expect(try mesh.connect(0).call("GET", "count").string == "110")
         }
+
+        @Test("Two nodes that swap their addresses are dialled directly")
+        func swapped() throws {
+            let mesh = try Mesh.restartable(3)
+            #expect(try poll(forSeconds: 40) { try mesh.info(0, "a2_peers_up") == 2 }, "\(mesh.log(0))")
+            for number in 1...2 { mesh.end(number, SIGTERM) }
+            #expect(try poll(forSeconds: 40) { try mesh.info(0, "a2_peers_up") == 0 }, "\(mesh.log(0))")
+            mesh.peerPorts.swapAt(1, 2)
+            for (number, linked) in [(2, 1), (1, 2)] {
+                try mesh.start(number)
+                #expect(try poll(forSeconds: 40) { try mesh.info(0, "a2_peers_up") == linked }, "\(mesh.log(0))")
+            }
+            #expect(try mesh.node(0).lines("cannot dial").isEmpty, "\(mesh.log(0))")
+        }
     }
 }

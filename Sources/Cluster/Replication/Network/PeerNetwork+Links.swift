@@ -68,6 +68,10 @@ extension PeerNetwork {
     func dialAtOnce(_ identity: PeerIdentity, _ now: Moment) {
         for index in targets.indices
         where targets[index].replica == identity.replica || targets[index].address == identity.address {
+            // Otherwise the target would count as a second address of the node that had it before, and not be dialled.
+            if let former = targets[index].peer, former.node != identity.node, targets[index].state == .waiting {
+                targets[index].peer = identity
+            }
             targets[index].nextDialMilliseconds = min(
                 targets[index].nextDialMilliseconds, now.monotonicMilliseconds)
         }
