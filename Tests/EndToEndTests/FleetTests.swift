@@ -24,6 +24,9 @@ extension EndToEnd {
         @Test("Retention keeps the last intact backup if a later one has lost an object")
         func lostFull() throws { try runSteps("lost_full", of: "backups.py") }
 
+        @Test("prune --all finishes an interrupted prune")
+        func resumedPrune() throws { try runSteps("resumed_prune", of: "backups.py") }
+
         @Test("A restore fails if its target evicts keys")
         func smallTarget() throws { try runSteps("small_target", of: "backups.py") }
     }

@@ -398,5 +398,16 @@ def lost_full():
     tool(f"backup verify {store} --without {new}")
 
 
+def resumed_prune():
+    """A prune marks all indexes as expired before it deletes the first object."""
+    names = [letter * 32 + "-1-1" for letter in "ab"]
+    os.makedirs("store/index"), os.mkdir("store/full")
+    for name, index in zip(names, (forged_index(names[0]), "damaged")):
+        write(f"store/index/{name}", index), write(f"store/full/{name}", "data")
+    for name in names:
+        assert "Deleted 1" in tool(f"backup prune {os.path.abspath('store')} --all --cluster-id {name[:32]} --yes")
+    assert not glob.glob("store/*/*")
+
+
 if __name__ == "__main__":
     run(globals())

@@ -129,10 +129,15 @@ public enum BackupVerbs {
             }
             return ids
         }
-        guard let cluster = try catalog.onlyClusterID() else { return [] }
+        let onlyCluster = try catalog.onlyClusterID()
         guard let keep = try tool.arguments.duration("keep", in: .seconds(1) ... .seconds(3660 * 86_400)) else {
+            // No index names the cluster if all are damaged, or if an interrupted prune has marked them as expired.
+            guard Set(catalog.allIDs.map { $0.prefix(32) }).count <= 1 else {
+                throw ToolFailure.refused("--cluster-id matches the backups of several clusters: give the whole id")
+            }
             return catalog.allIDs
         }
+        guard let cluster = onlyCluster else { return [] }
         let timeline = catalog.timeline(of: cluster)
         let milliseconds = Int64(keep.milliseconds)
         // As on the nodes, a backup expires only if it is old both by the wall clock and by the nodes' running time.
