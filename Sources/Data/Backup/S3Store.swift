@@ -48,11 +48,17 @@ struct S3Store: ObjectStore {
         let start = prefix + folder + "/"
         var query = ["list-type": "2", "prefix": start]
         var names: [String] = []
+        var tokens: Set<String> = []
         while true {
             let page = try client.request("GET", "", query: query)
+            // S3 can report an error after status 200, and a proxy can cut or replace the body. Stores differ in the
+            // full name of the root element.
+            guard page.body.split(separator: UInt8(ascii: "<")).last?.starts(with: "/List".utf8) == true else {
+                throw BackupFailure.unavailable("the store has not listed all of \(start): \(page.failure)")
+            }
             names += page.texts(of: "Key").filter { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
             guard page.texts(of: "IsTruncated") == ["true"] else { return names }
-            guard let token = page.texts(of: "NextContinuationToken").first, token != query["continuation-token"] else {
+            guard let token = page.texts(of: "NextContinuationToken").first, tokens.insert(token).inserted else {
                 throw BackupFailure.unavailable("the store has not listed all of \(start)")
             }
             query["continuation-token"] = token

@@ -147,7 +147,8 @@ def planted_names():
         def do_GET(self):
             path, _, query = self.path.removeprefix("/bucket/").partition("?")
             if prefix := urllib.parse.parse_qs(query).get("prefix"):
-                return self.reply(200, "".join(f"<Key>{key}</Key>" for key in objects if key.startswith(prefix[0])))
+                keys = "".join(f"<Key>{key}</Key>" for key in objects if key.startswith(prefix[0]))
+                return self.reply(200, next(pages, f"<ListBucketResult>{keys}</ListBucketResult>"))
             self.reply(200, objects[path]) if path in objects else self.reply(404, "<Code>NoSuchKey</Code>")
 
         def do_DELETE(self):
@@ -158,7 +159,12 @@ def planted_names():
     live = "a" * 32 + "-1-2"
     objects[f"own/index/{live}"] = forged_index(live, is_expired=False)
     os.environ.update(AWS_ENDPOINT_URL_S3=f"http://127.0.0.1:{server.server_port}", AWS_ACCESS_KEY_ID="a", AWS_SECRET_ACCESS_KEY="b")
-    tool(f"backup prune s3://bucket/own --all --cluster-id {name[:32]} --yes")
+    prune = f"backup prune s3://bucket/own --all --cluster-id {name[:32]} --yes"
+    more = "<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>%s</NextContinuationToken></ListBucketResult>"
+    for broken in [""], ["<Error><Code>InternalError</Code></Error>"], ["<ListBucketResult><Key>a</Key>"], [more % each for each in "aba"]:
+        pages = iter(broken)
+        assert "has not listed all" in tool(prune, 3)
+    tool(prune)
     own = [f"log/{name}/1"] + [f"{folder}/{each}" for folder in ("full", "index") for each in (name, live)]
     assert sorted(deleted) == sorted("/bucket/own/" + key for key in own), deleted
 
