@@ -42,6 +42,9 @@ extension EndToEnd {
             #expect(isImported)
         }
 
+        @Test("A dump with a wrong checksum writes nothing into a node")
+        func wrongChecksum() throws { try runSteps("damaged_dump", of: "migration.py") }
+
         @Test("A damaged dump does not crash the import") func damage() throws {
             let deadline = Deadline(seconds: Search.seconds ?? 0)
             let firstSeed = Search.fuzzerSeed()

@@ -2,7 +2,7 @@
 import json, os, random, statistics, subprocess, threading, time
 
 from moving import Move, Redis, start_under_sentinel
-from nodes import SHIMS, Client, a2, free_port, info, run, seeds, until, write
+from nodes import SHIMS, Client, Node, a2, free_port, info, run, seeds, until, write
 
 PATIENT = "--strong-timeout 35000"
 
@@ -460,6 +460,15 @@ def figures():
             time.sleep(0.002)
         assert tool.returncode == 0, tool.stdout.read()
         print(f"{flags}: {time.monotonic() - begin:.0f} s, in which a client waits at most {max(waits) * 1000:.0f} ms", flush=True)
+
+
+def damaged_dump():
+    node = Node("")
+    keys = b"".join(b"\0\5k%04d\1v" % number for number in range(5000))
+    with open("dump.rdb", "wb") as file:
+        file.write(b"REDIS0012" + keys + b"\xff" + b"checksum")
+    expect(a2(f"snapshot import-rdb dump.rdb --into :{node.port}").returncode, 5)
+    expect(node.call("DBSIZE"), 0)
 
 
 run(globals())

@@ -170,6 +170,8 @@ public enum ImportVerb {
         var writer: NodeWriter?
         if let node = tool.value("into") {
             let connection = try NodeAccess.connect(node, tool.arguments)
+            // The checksum is at the end of a dump, and a damaged value must not replace a good one before it is read.
+            if source.isRepeatable { try source.forEachKey(&report) { (_) throws(ToolFailure) in } }
             let made = try NodeWriter(connection)
             report = try write(source, into: made, rules, replaces: !tool.has("keep-existing"))
             if made.check.evictingNodes.isEmpty {
@@ -262,7 +264,7 @@ public struct RDBFile: ImportSource {
         self.tool = tool
     }
 
-    var isRepeatable: Bool { path != "-" }
+    var isRepeatable: Bool { path != "-" && !Files.isPipe(path) }
 
     func forEachKey(
         _ report: inout ImportReport, _ body: (ImportedKey) throws(ToolFailure) -> Void
