@@ -14,7 +14,7 @@ import Testing
             if time.isMultiple(of: interval) { written.append(time) }
             let end = UInt64(written.count)
             let sent = pace.end
-            let now = Moment(monotonicMilliseconds: time, unixMilliseconds: time)
+            let now = Moment(unixMilliseconds: time, monotonicMilliseconds: time)
             pace.advance(tellableEnd: end, awaitedPosition: isAwaited ? end : 0, hasRemoteLinks: true, now)
             if pace.end > sent { pace.noteFramesSent(count: 1) }
             #expect(pace.end == end, "a write must reach its own region at once")
