@@ -25,6 +25,7 @@ final class HTTPClient {
             status == 0
                 ? transportError
                 : "status \(status) \(errorCode.prefix(50)) \(texts(of: "Message").first?.prefix(200) ?? "")"
+                    .split(whereSeparator: \.isNewline).joined(separator: " ")
         }
     }
 
