@@ -45,6 +45,9 @@ extension EndToEnd {
         @Test("A dump with a wrong checksum writes nothing into a node")
         func wrongChecksum() throws { try runSteps("damaged_dump", of: "migration.py") }
 
+        @Test("A source that hides its keys, or sends one that is too large, gets an error")
+        func lyingSource() throws { try runSteps("lying_source", of: "migration.py") }
+
         @Test("A damaged dump does not crash the import") func damage() throws {
             let deadline = Deadline(seconds: Search.seconds ?? 0)
             let firstSeed = Search.fuzzerSeed()

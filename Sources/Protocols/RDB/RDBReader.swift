@@ -39,6 +39,11 @@ public final class RDBReader {
     private var key = ByteBuffer(capacity: 256)
     private var string = ByteBuffer(capacity: 256)
     private var parts = NameList()
+    /// The length of the strings that have been read for the current key.
+    private var keyBytes = 0
+
+    /// The most memory that one key may take while it is read. A compressed string expands almost a hundred times.
+    public var keyBytesMax = Int.max
 
     public static let moduleWordsMax = 1 << 18
 
@@ -78,6 +83,7 @@ public final class RDBReader {
     public func next() throws(RDBFailure) -> RDBItem? {
         deadline = nil
         while true {
+            keyBytes = 0
             let code = try input.byte()
             switch code {
             case 0xFF:
@@ -250,16 +256,24 @@ public final class RDBReader {
         return count
     }
 
+    private func reserve(_ count: Int) throws(RDBFailure) -> Int {
+        keyBytes += count
+        guard keyBytes <= keyBytesMax else { throw unsupported("a key that does not fit into memory") }
+        return count
+    }
+
     private func readString(into output: inout ByteBuffer) throws(RDBFailure) {
         let first = try input.byte()
-        if let count = try length(first) { return try input.read(try stringLength(count)) { output.append($0) } }
+        if let count = try length(first) {
+            return try input.read(try reserve(try stringLength(count))) { output.append($0) }
+        }
         switch first {
         case 0xC0: output.append(decimal: Int64(try input.littleEndian(Int8.self)))
         case 0xC1: output.append(decimal: Int64(try input.littleEndian(Int16.self)))
         case 0xC2: output.append(decimal: Int64(try input.littleEndian(Int32.self)))
         case 0xC3:
             let compressedCount = try stringLength(try length())
-            let count = try stringLength(try length())
+            let count = try reserve(try stringLength(try length()))
             var compressed = ByteBuffer(capacity: min(compressedCount, 64 * 1024))
             try input.read(compressedCount) { compressed.append($0) }
             guard Lzf.expand(compressed.view, count: count, into: &output) else {

@@ -1,5 +1,5 @@
 """What clients get while a2 migrate forwards, switches and goes back. `crashes` and `figures` are for the nightly."""
-import json, os, random, statistics, subprocess, threading, time
+import json, os, random, socket, statistics, struct, subprocess, threading, time
 
 from moving import Move, Redis, start_under_sentinel
 from nodes import SHIMS, Client, Node, a2, free_port, info, run, seeds, until, write
@@ -469,6 +469,46 @@ def damaged_dump():
         file.write(b"REDIS0012" + keys + b"\xff" + b"checksum")
     expect(a2(f"snapshot import-rdb dump.rdb --into :{node.port}").returncode, 5)
     expect(node.call("DBSIZE"), 0)
+
+
+def start_liar(replies):
+    """A server that answers each command by its name alone. Returns its port."""
+    listener = socket.create_server(("127.0.0.1", 0))
+    usual = {b"PING": b"+PONG\r\n", b"HELLO": b"-ERR unknown command\r\n", b"FUNCTION": b"-ERR unknown command\r\n",
+             b"DUMP": b"$-1\r\n", b"INFO": b"$11\r\nrole:master\r\n"}
+
+    def serve(connection):
+        file = connection.makefile("rb")
+        try:
+            while line := file.readline():
+                words = [file.read(int(file.readline()[1:]) + 2)[:-2].upper() for _ in range(int(line[1:]))]
+                if words[:2] != [b"REPLCONF", b"ACK"]:
+                    connection.sendall({**usual, **replies}.get(words[0], b"+OK\r\n"))
+        except OSError:
+            pass
+
+    def accept():
+        while True:
+            threading.Thread(target=serve, args=(listener.accept()[0],), daemon=True).start()
+
+    threading.Thread(target=accept, daemon=True).start()
+    return listener.getsockname()[1]
+
+
+def lying_source():
+    node = Node("--memory-limit 100mb")
+    counts = b"# Keyspace\r\ndb0:keys=1000,expires=0\r\n"
+    nothing = b"*2\r\n$1\r\n0\r\n*0\r\n"
+    for replies, text in ({}, "does not list its databases"), ({b"INFO": b"$%d\r\n%s\r\n" % (len(counts), counts)}, "returned only 0"):
+        done = a2(f"snapshot import-rdb redis://127.0.0.1:{start_liar({b'SCAN': nothing, **replies})} --into :{node.port}")
+        assert done.returncode != 0 and text in str(done.stderr), done
+
+    # Each back reference of three bytes repeats 264 bytes.
+    packed = b"\0a" + b"\xe0\xff\0" * 400_000
+    dump = b"REDIS0012\0\1k\xc3" + struct.pack(">BIBI", 0x80, len(packed), 0x80, 1 + 264 * 400_000) + packed + b"\xff" + bytes(8)
+    port = start_liar({b"PSYNC": b"+FULLRESYNC %s 0\r\n$%d\r\n%s" % (b"a" * 40, len(dump), dump)})
+    expect(node.call(f"REPLICAOF 127.0.0.1 {port}"), b"OK")
+    until(lambda: "does not fit into memory" in node.log)
 
 
 run(globals())

@@ -115,12 +115,17 @@ final class ScanFollower {
     private func copyAll(mayBeEmpty: Bool) throws(FollowFailure) {
         let databases = try FollowFailure.linking { try fetcher.keyCounts() }.filter { isMigrated($0.database) }
         try writer.beginTransfer(keyCount: mayBeEmpty ? nil : databases.reduce(0) { $0 + $1.keys })
-        for (database, _) in databases {
+        for (database, keyCount) in databases {
             var cursor: String? = "0"
+            var scannedCount = 0
             while cursor != nil {
                 let names = try FollowFailure.linking { try fetcher.scan(database, &cursor) }
                 try copy(names, in: database)
                 writer.publish { $0.loadedKeys += names.count }
+                scannedCount += names.count
+            }
+            try FollowFailure.linking {
+                try fetcher.requireCompleteScan(of: database, countBefore: keyCount, scannedCount: scannedCount)
             }
         }
         try writer.endTransfer(libraries: try libraries(), at: nil)

@@ -162,7 +162,11 @@ final class ShardFollower {
             }
         }
         let reader = try FollowFailure.reading { () throws(RDBFailure) in try RDBReader(input) }
-        while let item = try FollowFailure.reading(reader.next) {
+        while true {
+            // The key exists twice while it is stored. Eviction and the tier make room only afterwards.
+            reader.keyBytesMax = max(
+                run.host.node.memory.spareBytes / 2, RequestMemory(run.host.node).temporaryBytesMax)
+            guard let item = try FollowFailure.reading(reader.next) else { break }
             guard run.isActive else { throw .cancelled }
             try body(item, reader)
         }

@@ -28,14 +28,35 @@ public final class KeyFetcher {
 
     /// The number of keys in each database that has any, ascending by database.
     public func keyCounts() throws(ClientError) -> [(database: Int, keys: Int)] {
-        let fields = InfoText(try connection.reply(to: .init(words: "INFO", "keyspace")).text ?? "").sections
-        return fields.flatMap(\.fields).compactMap { field in
+        try keyspace().map { ($0.database, $0.keys) }
+    }
+
+    /// Call after scanning a database. Fails if the scan has returned far fewer keys than the server counts, as it does
+    /// through a proxy that scans only one of its servers. Keys with a TTL do not count, because they may have expired.
+    public func requireCompleteScan(of database: Int, countBefore: Int, scannedCount: Int) throws(ClientError) {
+        let lasting = try keyspace().first { $0.database == database }.map { $0.keys - $0.expiring } ?? 0
+        let expected = min(countBefore, lasting)
+        if expected < 100 || scannedCount >= expected / 10 { return }
+        throw .refused(
+            "\(connection.endpoint) has \(expected) keys in database \(database), but its SCAN returned only "
+                + "\(scannedCount). Use the server's own address, and a user that may read all keys")
+    }
+
+    private func keyspace() throws(ClientError) -> [(database: Int, keys: Int, expiring: Int)] {
+        let text = try connection.reply(to: .init(words: "INFO", "keyspace")).text ?? ""
+        let rows = InfoText(text).sections.flatMap(\.fields).compactMap { field -> (Int, Int, Int)? in
             guard field.name.hasPrefix("db"), let database = Int(field.name.dropFirst(2)), database >= 0 else {
                 return nil
             }
-            let keys = InfoText.parts(of: field.value).first { $0.name == "keys" }.flatMap { UInt32($0.value) }
-            return (database, Int(keys ?? 0))
+            func count(_ name: String) -> Int {
+                Int(InfoText.parts(of: field.value).first { $0.name == name }.flatMap { UInt32($0.value) } ?? 0)
+            }
+            return (database, count("keys"), count("expires"))
         }
+        guard !rows.isEmpty || text.lowercased().split(whereSeparator: \.isNewline).contains("# keyspace") else {
+            throw .refused("\(connection.endpoint) does not list its databases in INFO keyspace")
+        }
+        return rows.map { (database: $0.0, keys: $0.1, expiring: $0.2) }
     }
 
     public func select(_ database: Int) throws(ClientError) {

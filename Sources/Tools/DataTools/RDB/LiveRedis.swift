@@ -23,6 +23,13 @@ public struct LiveRedis: ImportSource {
         guard try isFollower || named.info()["a2_spread"] != "1" else {
             throw ToolFailure.refused("\(named.endpoint) is a node of a spread cluster: use a2 snapshot save --cluster")
         }
+        // A replica that has lost its link still has data, and importing that may be the purpose.
+        if !isFollower, let replication = try? named.info("replication"),
+            replication["master_link_status"] == "down", replication["master_link_down_since_seconds"] == "-1",
+            try KeyFetcher(named).keyCounts().isEmpty
+        {
+            throw ToolFailure.refused("\(named.endpoint) is a replica that has never had the data: use its primary")
+        }
         shards = try SourceShard.all(of: named).map { shard in
             let connection =
                 shard.endpoint == named.endpoint ? named : try NodeAccess.connect(shard.endpoint, tool: "snapshot")
@@ -54,16 +61,24 @@ public struct LiveRedis: ImportSource {
     ) throws(ToolFailure) {
         for (_, fetcher) in shards {
             let progress = Progress(tool, "reading \(fetcher.connection.endpoint)")
-            for (database, _) in try asking(fetcher.keyCounts) where databases.target(of: database) != nil {
+            for (database, keyCount) in try asking(fetcher.keyCounts) where databases.target(of: database) != nil {
                 var cursor: String? = "0"
                 // SCAN may return a key twice during rehashing.
                 var seen: Set<UInt128> = []
+                var scannedCount = 0
                 while cursor != nil, seen.count < keysMax {
-                    let names = try asking { () throws(ClientError) in try fetcher.scan(database, &cursor) }.filter {
+                    let scanned = try asking { () throws(ClientError) in try fetcher.scan(database, &cursor) }
+                    scannedCount += scanned.count
+                    let names = scanned.filter {
                         $0.withView { rules.wants($0) && seen.insert(Fingerprint.of($0)).inserted }
                     }
                     try read(names, in: database, fetcher: fetcher, report: &report, body: body)
                     progress.show("\(report.keys) keys")
+                }
+                // A user who names keys need not be allowed to see the others.
+                guard cursor == nil, !tool.has("key") else { continue }
+                try asking { () throws(ClientError) in
+                    try fetcher.requireCompleteScan(of: database, countBefore: keyCount, scannedCount: scannedCount)
                 }
             }
             progress.end()
