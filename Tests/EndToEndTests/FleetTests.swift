@@ -8,6 +8,9 @@ extension EndToEnd {
             arguments: ["revocation", "revoked_member", "missed_rotations", "settings_and_audit", "remote_undo"])
         func steps(name: String) throws { try runSteps(name, of: "fleet.py") }
 
+        @Test("Certificates keep working as a cluster ages", arguments: ["long_lineage"])
+        func ageing(name: String) throws { try runSteps(name, of: "fleet.py") }
+
         @Test("A backup restores a moment, and a damaged one writes nothing")
         func backup() throws { try runSteps("directory", of: "backups.py") }
 

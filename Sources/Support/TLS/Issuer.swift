@@ -14,6 +14,8 @@ public struct Issuer {
     public static let fileName = "issuer.pem"
     /// The key is on the same machine as what it signs, so a shorter life would add outages but no security.
     private static let days = 3650
+    /// Java accepts ten certificates. A server adds its own to the chain, and a rotation adds two during its overlap.
+    private static let chainCountMax = 4
 
     /// A new root, or a new intermediate CA below `parent`.
     public init(below parent: Issuer?) throws(TLSFailure) {
@@ -33,6 +35,13 @@ public struct Issuer {
     }
 
     public var pem: String { String(decoding: key.pem + chain.flatMap(\.pem), as: UTF8.self) }
+
+    /// The issuer of an invited node. Once the chain is long, that is a copy of this one. A copy grants no more than a
+    /// new issuer would, because each may sign any name until the next rotation.
+    public func issuerForJoiner() throws(TLSFailure) -> Issuer {
+        if chain.count >= Self.chainCountMax { return self }
+        return try Issuer(below: self)
+    }
 
     /// The contents of tls-key-file and tls-cert-file, with a new key.
     public func serverFiles(hosts: [String]) throws(TLSFailure) -> (key: String, certificates: String) {

@@ -131,6 +131,19 @@ def missed_rotations():
     until(lambda: all(text(us, name) == text(eu, name) for name in ("ca.crt", "peer-secret.rotation")))
 
 
+def long_lineage():
+    """Each node is invited by the previous one. Java accepts ten certificates, also during a rotation."""
+    (last,) = cluster("n0")
+    trusted = login(last)
+    for number in range(1, 6):
+        inviter, last = last, machine(f"n{number}")
+        last(inviter(f"a2 cluster add n{number} -q"))
+        last(f"a2 cluster remove {inviter.name} --yes --keep-secrets")
+    assert text(last, "node.crt").count("BEGIN CERTIFICATE") == 5 and accepts(last, trusted)
+    last("a2 cluster rotate certificates")
+    assert text(last, "node.crt").count("BEGIN CERTIFICATE") == 7 and accepts(last, trusted)
+
+
 def rotations_under_load():
     # The invitation of ap does not have the key of us.
     (eu,), us, ap = cluster("eu"), machine("us"), machine("ap")

@@ -158,7 +158,7 @@ private struct InvitingNode {
             .password: settings.text(.passwordFile), .peerSecret: settings.text(.peerSecretFile),
             .authority: directory + "/ca.crt", .nodeKeys: settings.text(.peerKeyFile) + ".known",
         ].mapValues { try Files.read($0).text }
-        files[.issuer] = try Issuer(below: own).pem
+        files[.issuer] = try own.issuerForJoiner().pem
         let rotations: [ClusterFile: Option] = [
             .passwordRotation: .passwordFile, .peerSecretRotation: .peerSecretFile, .certificateRotation: .tlsCertFile,
         ]
