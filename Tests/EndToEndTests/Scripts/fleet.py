@@ -1,5 +1,5 @@
 """Node keys, rotations, cluster settings, the audit log and undo from another machine: fleet.py BINARY NAME."""
-import json, os, pathlib, shutil, socket, threading, time
+import json, os, pathlib, shutil, socket, subprocess, threading, time
 import redis
 from machines import cluster, machine
 from nodes import Client, Cluster, Node, a2, info, run, until, write
@@ -142,6 +142,28 @@ def long_lineage():
     assert text(last, "node.crt").count("BEGIN CERTIFICATE") == 5 and accepts(last, trusted)
     last("a2 cluster rotate certificates")
     assert text(last, "node.crt").count("BEGIN CERTIFICATE") == 7 and accepts(last, trusted)
+
+
+def expire(path, key, signer, signer_key):
+    """Replaces a certificate with one that has expired, for the same name and key."""
+    write("ca.conf", "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\n"
+          "default_md=sha256\ncopy_extensions=copy\npolicy=any\n[any]\ncommonName=supplied\n")
+    write("index", "")
+    subprocess.run(
+        f"openssl x509 -x509toreq -in {path} -key {key} -copy_extensions copy -out request && "
+        f"openssl ca -batch -notext -config ca.conf -in request -cert {signer} -keyfile {signer_key} "
+        f"-startdate 200101000000Z -enddate 200102000000Z -out expired.crt && cp expired.crt {path}",
+        shell=True, check=True, capture_output=True)
+
+
+def expired_while_away():
+    """A node whose certificate has expired starts, so that it can follow the rotation that it has missed."""
+    eu, us = cluster("eu", "us")
+    us.kill()
+    eu("a2 cluster rotate certificates --overlap 0")
+    expire(*(f"{us.files}/{name}" for name in ("node.crt", "node.key", "issuer.pem", "issuer.pem")))
+    serve(us)
+    until(lambda: accepts(us, login(eu)))
 
 
 def rotations_under_load():

@@ -48,7 +48,8 @@ final class CertificateWatch: Sendable {
             let source = Source(profile: profile, digests: files.map { try? Files.read($0).withView(SHA256.digest) })
             if source != memory.source {
                 do throws(TLSFailure) {
-                    adopt(try TLSContext(serving: settings))
+                    // The first files have passed the checks at startup.
+                    adopt(try TLSContext(serving: settings, acceptsExpired: context == nil))
                     noteChain(of: profile)
                     memory = Memory(source: source)
                 } catch {
@@ -100,13 +101,13 @@ final class CertificateWatch: Sendable {
 }
 
 extension TLSContext {
-    convenience init(serving settings: Settings) throws(TLSFailure) {
+    convenience init(serving settings: Settings, acceptsExpired: Bool = false) throws(TLSFailure) {
         let profile = try TLSProfile(settings)
         try self.init(profile)
         guard let certificate else {
             throw TLSFailure("tls-cert-file and tls-key-file are missing: create them with 'a2 certificates'")
         }
-        if certificate.secondsLeft < 0 {
+        if certificate.secondsLeft < 0, !acceptsExpired {
             throw TLSFailure("\(profile.certificateFile) has expired: renew it, or check this machine's clock")
         }
         if !certificate.hasBegun {

@@ -8,7 +8,9 @@ import A2TLS
 extension Launch {
     public func checkEntrances() throws(SettingsError) {
         if settings.integer(.tlsPort) != 0 {
-            do { _ = try TLSContext(serving: settings) } catch {
+            // Only a rotation renews a certificate that a2 cluster has made, and the node has to run to follow one.
+            let isRotated = CertificateFiles(settings).hasIssuer
+            do { _ = try TLSContext(serving: settings, acceptsExpired: isRotated) } catch {
                 throw SettingsError(place: Option.tlsPort.name, message: error.description)
             }
         }
