@@ -8,7 +8,9 @@ extension EndToEnd {
             arguments: ["revocation", "revoked_member", "missed_rotations", "settings_and_audit", "remote_undo"])
         func steps(name: String) throws { try runSteps(name, of: "fleet.py") }
 
-        @Test("Certificates keep working as a cluster ages", arguments: ["long_lineage", "expired_while_away"])
+        @Test(
+            "Certificates keep working as a cluster ages",
+            arguments: ["long_lineage", "expired_while_away", "rotation_after_expiry"])
         func ageing(name: String) throws { try runSteps(name, of: "fleet.py") }
 
         @Test("A backup restores a moment, and a damaged one writes nothing")

@@ -51,8 +51,10 @@ public struct Issuer {
         return (String(decoding: serverKey.pem, as: UTF8.self), ([server] + chain).map(\.text).joined())
     }
 
-    /// Continues the chain from `root` to the root of `former`, so that clients may trust either.
+    /// Continues the chain from `root` to the root of `former`, so that clients may trust either. Does nothing if
+    /// the former chain has expired, because no client could verify it.
     public mutating func bridge(from root: Certificate, to former: Issuer) throws(TLSFailure) {
+        guard former.chain.allSatisfy({ $0.secondsLeft > 0 }) else { return }
         chain.append(try Certificate(crossSigning: root, days: Self.days, by: (former.certificate, former.key)))
         chain += former.chain
     }

@@ -166,6 +166,17 @@ def expired_while_away():
     until(lambda: accepts(us, login(eu)))
 
 
+def rotation_after_expiry():
+    """The overlap of a rotation does not keep an expired authority in the chain."""
+    (eu,) = cluster("eu")
+    key = write("issuer.key", "".join(text(eu, "issuer.pem").partition("END PRIVATE KEY-----\n")[:2]))
+    expire(eu.files + "/issuer.pem", key, "certificates/ca.crt", "certificates/ca.key")
+    write(eu.files + "/issuer.pem", open(key).read() + text(eu, "issuer.pem"))
+    eu("a2 cluster rotate certificates --insecure")
+    assert text(eu, "node.crt").count("BEGIN CERTIFICATE") == 2
+    until(lambda: accepts(eu, login(eu)) and "certificate-expired" not in eu("a2 console A2.HEALTH"))
+
+
 def rotations_under_load():
     # The invitation of ap does not have the key of us.
     (eu,), us, ap = cluster("eu"), machine("us"), machine("ap")
