@@ -10,7 +10,7 @@ extension EndToEnd {
 
         @Test(
             "Certificates keep working as a cluster ages",
-            arguments: ["long_lineage", "expired_while_away", "rotation_after_expiry"])
+            arguments: ["long_lineage", "expired_while_away", "rotation_after_expiry", "expired_authority"])
         func ageing(name: String) throws { try runSteps(name, of: "fleet.py") }
 
         @Test("A backup restores a moment, and a damaged one writes nothing")

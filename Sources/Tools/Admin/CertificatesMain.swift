@@ -39,6 +39,11 @@ public enum CertificatesMain {
             issuer = try (Certificate(file: "\(directory)/ca.crt"), PrivateKey(file: "\(directory)/ca.key"))
         }
         let days = try tool.arguments.integer("days", in: 1...36_500) ?? (issuer == nil ? 3650 : 365)
+        if let left = issuer?.0.secondsLeft, left <= 0 {
+            throw ToolFailure.refused(
+                "\(directory)/ca.crt has expired: run 'a2 certificates authority' with another --dir, and give the "
+                    + "clients the new ca.crt")
+        }
         let key = try PrivateKey()
         let certificate = try Certificate(purpose, for: key, days: days, signedBy: issuer)
         try Files.create(keyPath, key.pem, permissions: 0o600)

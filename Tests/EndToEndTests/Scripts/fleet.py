@@ -177,6 +177,13 @@ def rotation_after_expiry():
     until(lambda: accepts(eu, login(eu)) and "certificate-expired" not in eu("a2 console A2.HEALTH"))
 
 
+def expired_authority():
+    """No client would accept what it signs."""
+    expire(*["certificates/ca.crt", "certificates/ca.key"] * 2)
+    assert "ca.crt has expired" in tool("certificates server renewed", 1)
+    assert not os.path.exists("certificates/renewed.key")
+
+
 def rotations_under_load():
     # The invitation of ap does not have the key of us.
     (eu,), us, ap = cluster("eu"), machine("us"), machine("ap")
