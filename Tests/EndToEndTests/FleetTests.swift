@@ -10,7 +10,9 @@ extension EndToEnd {
 
         @Test(
             "Certificates keep working as a cluster ages",
-            arguments: ["long_lineage", "expired_while_away", "rotation_after_expiry", "expired_authority"])
+            arguments: [
+                "long_lineage", "expired_while_away", "rotation_after_expiry", "expired_authority", "expiry_metric",
+            ])
         func ageing(name: String) throws { try runSteps(name, of: "fleet.py") }
 
         @Test("A backup restores a moment, and a damaged one writes nothing")

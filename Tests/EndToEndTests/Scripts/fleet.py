@@ -1,5 +1,5 @@
 """Node keys, rotations, cluster settings, the audit log and undo from another machine: fleet.py BINARY NAME."""
-import json, os, pathlib, shutil, socket, subprocess, threading, time
+import json, os, pathlib, shutil, socket, subprocess, threading, time, urllib.request
 import redis
 from machines import cluster, machine
 from nodes import Client, Cluster, Node, a2, info, run, until, write
@@ -182,6 +182,22 @@ def expired_authority():
     expire(*["certificates/ca.crt", "certificates/ca.key"] * 2)
     assert "ca.crt has expired" in tool("certificates server renewed", 1)
     assert not os.path.exists("certificates/renewed.key")
+
+
+def expiry_metric():
+    """A node that joined late has a certificate that outlives its chain."""
+    (eu,) = cluster("eu")
+    subprocess.run("openssl req -x509 -new -key certificates/ca.key -subj /CN=middle -days 1 -out middle.crt",
+                   shell=True, check=True, capture_output=True)
+    write(eu.files + "/node.crt", text(eu, "node.crt") + open("middle.crt").read())
+
+    def expiry():
+        page = urllib.request.urlopen(f"http://{eu.environment['A2_HTTP']}/metrics").read().decode()
+        return float(page.partition("\na2_tls_certificate_expiry_timestamp_seconds ")[2].split()[0])
+
+    eu.kill()
+    serve(eu)
+    assert expiry() < time.time() + 2 * 86400
 
 
 def rotations_under_load():

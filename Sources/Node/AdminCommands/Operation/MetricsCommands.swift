@@ -231,9 +231,12 @@ private struct Metrics {
         add(
             "a2_acl_denied_total", "Requests denied by ACL.",
             each: AccessLog.Reason.allCases.map { (Self.labels([("reason", $0.rawValue)]), denials[$0] ?? 0) })
+        let issuerSecondsLeft = report.readings.issuer?.secondsLeft ?? Int.max
+        let secondsLeft = report.readings.certificate.map { Swift.min($0.secondsLeft, issuerSecondsLeft) }
         add(
-            "a2_tls_certificate_expiry_timestamp_seconds", "When the certificate for clients expires.",
-            report.readings.certificate.map { Int(report.nowMilliseconds / 1000) + $0.secondsLeft })
+            "a2_tls_certificate_expiry_timestamp_seconds",
+            "When the certificate for clients, or an authority in its chain, expires.",
+            secondsLeft.map { Int(report.nowMilliseconds / 1000) + $0 })
     }
 
     private mutating func addDisk(_ disk: PersistenceReport) {
