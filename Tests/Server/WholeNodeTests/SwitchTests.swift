@@ -141,7 +141,7 @@ private let regions = Layout(regions: [1, 1, 1])
 
     @Test("Shard channels are refused until the switch") func shardChannels() {
         simulate(Layout(regions: [1])) { cluster in
-            let story = MoveStory(cluster, hasKeyspace: false)
+            let story = MigrationStory(cluster, hasKeyspace: false)
             story.stopClients()
             for line in ["SPUBLISH c m", "SSUBSCRIBE c"] {
                 cluster.expect(line, at: 1, gives: "ERR This command cannot be forwarded")
