@@ -118,7 +118,7 @@ final class LogCatchUp {
                 network.log(
                     .warning,
                     "the partial resync of \(peer.logName) failed, and a full resync follows: \(reason). "
-                        + "If this repeats, check the disk")
+                        + "Check the disk if the log is damaged or cannot be read")
             }
             return false
         }
