@@ -58,8 +58,6 @@ import Testing
     func uncheckedUnwraps() {
         let exemptions = Exemptions([
             "Sources/Node/NodeState/Requests/CommandTable.swift": "the rows are never empty; read once per request",
-            "Sources/Data/Keyspace/Table/Entry.swift":
-                "an entry's kind was written by this process; read once per request",
             "Sources/Data/Keyspace/Table/Table.swift":
                 "addresses of buckets and entries are never 0; read once per request",
         ])

@@ -218,8 +218,7 @@ public final class RemoteBatch {
             sourceLogin = [session.pointee.user.name, session.pointee.sourcePassword]
         }
         guard session.pointee.tracking != nil, !command.pointee.flags.contains(.write) else { return }
-        // The client must not cache these keys: only this cluster's copy could report a later write, and it may be far
-        // behind.
+        // The client must not cache these keys: only the local copy could report a later write, and it may lag far.
         command.pointee.forEachKey(arguments) { index, _ in uncachedKeys.append(arguments[index].array) }
     }
 
@@ -290,8 +289,7 @@ public final class RemoteBatch {
                 appendTracked(command, arguments)
             }
             piece.mayWrite = transaction.hasWrites
-            // End the batch here, because a later WATCH in it could be mistaken for the one that this transaction
-            // depends on.
+            // End the batch here: a later WATCH in it could be mistaken for the one that this transaction depends on.
             if isWatching {
                 piece.watchRole = .guardedTransaction
                 isComplete = true
