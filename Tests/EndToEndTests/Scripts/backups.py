@@ -267,7 +267,7 @@ def roles():
                 is_valid = f"Credential={keys[-1]}/" in self.headers["authorization"] and self.headers["x-amz-security-token"] == fields["Token"]
                 # The keys expire after each request.
                 if is_valid: keys.append(f"key{len(keys)}")
-                return (200, "") if is_valid else (400, "<Code>ExpiredToken</Code>")
+                return (200, "<ListBucketResult></ListBucketResult>") if is_valid else (400, "<Code>ExpiredToken</Code>")
             asked.append(self.path)
             if self.path == "/sts" and urllib.parse.parse_qs(body)["WebIdentityToken"] == ["a+b"]:
                 return 200, "".join(f"<{name}>{value}</{name}>" for name, value in (fields | {"SessionToken": fields["Token"]}).items())
