@@ -175,7 +175,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// The memory that requests and replies can take before the process reaches its limit.
     public var spareBytes: Int { workingBytes - dataBytes - trackedBytes.load(ordering: .relaxed) - grantedBytes }
 
-    private var workingBytes: Int { min(workingLimit.load(ordering: .relaxed), ceilingBytes + ceilingBytes / 64) }
+    /// The memory for data, requests and replies together.
+    public var workingBytes: Int { min(workingLimit.load(ordering: .relaxed), ceilingBytes + ceilingBytes / 64) }
 
     /// The limit of the table of CLIENT TRACKING. It is long-lived, so it gets only a part of the memory that data will
     /// not need.

@@ -162,11 +162,9 @@ final class ShardFollower {
             }
         }
         let reader = try FollowFailure.reading { () throws(RDBFailure) in try RDBReader(input) }
-        while true {
-            // The key exists twice while it is stored. Eviction and the tier make room only afterwards.
-            reader.keyBytesMax = max(
-                run.host.node.memory.spareBytes / 2, RequestMemory(run.host.node).temporaryBytesMax)
-            guard let item = try FollowFailure.reading(reader.next) else { break }
+        // The key exists twice while it is stored. The spare memory is no measure, because a dip would end the transfer.
+        reader.keyBytesMax = max(run.host.node.memory.workingBytes / 2, RequestMemory.bytesMin)
+        while let item = try FollowFailure.reading(reader.next) {
             guard run.isActive else { throw .cancelled }
             try body(item, reader)
         }
