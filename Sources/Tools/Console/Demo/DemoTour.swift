@@ -18,6 +18,8 @@ struct DemoTour {
         case undo
         /// A line whose error is the point of the step.
         case refused(String)
+        /// A line that changes nothing if it fails, as a RELEASE does when its keyspace gets another owner meanwhile.
+        case repeatable(String)
     }
 
     private typealias Step = (title: String, text: String, actions: [Action])
@@ -108,7 +110,7 @@ struct DemoTour {
             [
                 .line("@eu A2.KEYSPACE ADOPT db0-mutex DB 0 PREFIX mutex:"), .line("@eu SET mutex:bill eu NX"),
                 .line("@ap SET mutex:bill ap NX"), .line("@us DEL mutex:mail mutex:bill"),
-                .line("@eu A2.KEYSPACE RELEASE db0-mutex"),
+                .repeatable("@eu A2.KEYSPACE RELEASE db0-mutex"),
                 .line("@all A2.CONFLICTS RESET"),
             ]
         ),
@@ -172,6 +174,9 @@ struct DemoTour {
         case .refused(let line):
             let status = try perform(.line(line))
             return status == ExitStatus.negative ? ExitStatus.success : status
+        case .repeatable(let line):
+            for _ in 0..<2 where try perform(.line(line)) == ExitStatus.success { return ExitStatus.success }
+            return try perform(.line(line))
         case .replication: try demo.cluster.waitForReplication()
         case .missingCopies: try demo.cluster.waitForMissingCopies()
         case .undo:
